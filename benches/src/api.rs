@@ -21,6 +21,7 @@ mod state;
 mod watchers;
 
 use std::future::Future;
+use std::path::Path;
 
 use anyhow::{Context, Result};
 
@@ -112,6 +113,11 @@ pub fn scale(launch_sizes: &launch::Sizes, report: Report<'_>) -> Result<()> {
     run("scale", scale::measure(&sizes(launch_sizes).scale), report)
 }
 
+/// Compares the master of `api/scale` with the master of the program `other`.
+pub fn compare_scale(other: &Path, report: Report<'_>) -> Result<()> {
+    run("scale", scale::comparison::measure(other, &FULL.scale), report)
+}
+
 /// Runs the benchmark `api/secured`.
 pub fn secured(launch_sizes: &launch::Sizes, report: Report<'_>) -> Result<()> {
     run("secured", secured::measure(&sizes(launch_sizes).secured), report)
@@ -186,6 +192,6 @@ mod tests {
             seconds: 2,
         };
         let names = run_small(scale::measure(&size));
-        assert!(names.contains(&"api/scale-launches") && names.contains(&"api/scale-memory"));
+        assert!(names.contains(&"api/scale-cpu") && names.contains(&"api/scale-memory"));
     }
 }

@@ -140,11 +140,7 @@ fn main() -> ExitCode {
         [command, ..] if command == mesos::executor::NAME => mesos::executor::run(),
         [command] if command == connects::SERVER => connects::serve(),
         [command, name, address] if command == connects::CLIENT => connects::compare(name, address),
-        [command, other] if command == "against" => {
-            launch::comparison::run(Path::new(other), &Sizes::FULL, &mut |row| {
-                println!("{}", row.to_json_line())
-            })
-        }
+        [command, other, names @ ..] if command == "against" => compare(Path::new(other), names),
         arguments => run(arguments),
     };
     match outcome {
@@ -153,6 +149,16 @@ fn main() -> ExitCode {
             eprintln!("error: {error:#}");
             ExitCode::FAILURE
         }
+    }
+}
+
+/// Compares this build with the program `other`.
+fn compare(other: &Path, names: &[String]) -> Result<()> {
+    let report = &mut |row: Measurement| println!("{}", row.to_json_line());
+    match names.join(" ").as_str() {
+        "" | "launch" => launch::comparison::run(other, &Sizes::FULL, report),
+        "api/scale" => api::compare_scale(other, report),
+        names => bail!("cannot compare builds in `{names}`; choose either launch or api/scale"),
     }
 }
 

@@ -1,9 +1,10 @@
 //! Runs a master process and a process with simulated agents.
 
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use mezzo_tests_harness::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Options, binary};
 
 use crate::counters;
 use crate::simulators::{self, LARGE_PAGES, SimulatorOptions, Simulators};
@@ -25,10 +26,20 @@ impl Fixture {
 
     /// Starts a master with the extra flags `master_flags`. `agent_flags` is saved for `start_agents`.
     pub fn start_with(master_flags: Vec<String>, agent_flags: Vec<String>) -> Result<Fixture> {
+        Fixture::start_program(&binary("mezzo")?, master_flags, agent_flags)
+    }
+
+    /// Like `start_with`, but `program` is the master's build of `mezzo`.
+    pub fn start_program(
+        program: &Path,
+        master_flags: Vec<String>,
+        agent_flags: Vec<String>,
+    ) -> Result<Fixture> {
         let (name, value) = LARGE_PAGES;
         let environment = vec![(name.to_owned(), value.to_owned())];
         let mut cluster =
             Cluster::prepare(Options { environment, master_flags, ..Options::default() })?;
+        cluster.upgrade_to(program.to_owned());
         cluster.start_master()?;
         let master = cluster.master_pid().context("the master is not running")?;
         let empty_kib = counters::resident_kib(master)?;

@@ -1,6 +1,8 @@
 //! The workload of the Mesos paper (NSDI 2011, §6.5): tens of thousands of agents with up to two
 //! tasks each, tasks of about 30 s, and 200 frameworks.
 
+pub mod comparison;
+
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
@@ -33,6 +35,7 @@ const NEW_FRAMEWORKS: u32 = 5;
 const NEW_FRAMEWORK_RUN_TIME: Duration = Duration::from_secs(10);
 const TIMEOUT: Duration = Duration::from_secs(120);
 const MIB: f64 = 1024.0;
+const LIGHT_LOAD_CPU_ROW: &str = "api/scale-cpu-calm";
 
 pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
     let mut fixture = Fixture::start()?;
@@ -41,14 +44,10 @@ pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
 }
 
 async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
-    let mut load =
-        Load::subscribe(fixture.address(), size.frameworks, TaskDuration::Normal(size.mean_s))
-            .await?;
-    eprintln!("  {} agents", size.agents);
-    fixture.start_agents(size.agents, "cpus:2;mem:2048")?;
+    let mut load = populate(fixture, size).await?;
     let (master, simulators) = (fixture.master_pid()?, fixture.simulators_pid()?);
     let idle_memory = [counters::resident_kib(master)?, counters::resident_kib(simulators)?];
-    let (light_load_rate, light_load_latencies) = measure_light_load(&mut load, size).await?;
+    let light_load = measure_light_load(&mut load, master, size).await?;
     eprintln!("  {} launches/s", size.launches_per_second);
     load.request_at_rate(size.launches_per_second, Duration::from_secs(size.warm_up_s.into()))
         .await?;
@@ -120,6 +119,22 @@ async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measuremen
             ),
         ),
         row(
+            "api/scale-cpu",
+            cpu_used[0] * 1e6 / (rate * elapsed),
+            "us/task",
+            None,
+            format!(
+                "all CPU time of the master divided by the started tasks, at {rate:.0} launches/s"
+            ),
+        ),
+        row(
+            LIGHT_LOAD_CPU_ROW,
+            light_load.cpu_us_per_task,
+            "us/task",
+            None,
+            format!("as api/scale-cpu, at {:.0} launches/s", light_load.started_per_second),
+        ),
+        row(
             "api/scale-delay",
             running.quantile_ms(0.99),
             "ms",
@@ -134,15 +149,16 @@ async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measuremen
         ),
         row(
             "api/scale-delay-calm",
-            light_load_latencies.quantile_ms(0.99),
+            light_load.to_running.quantile_ms(0.99),
             "ms",
             Some(Goal::AtMost(50.0)),
             format!(
-                "as api/scale-delay, with {} launches/s requested and {light_load_rate:.0} achieved; median {:.3} ms, \
+                "as api/scale-delay, with {} launches/s requested and {:.0} achieved; median {:.3} ms, \
                  longest {:.3} ms",
                 size.light_load_per_second,
-                light_load_latencies.quantile_ms(0.5),
-                light_load_latencies.quantile_ms(1.0),
+                light_load.started_per_second,
+                light_load.to_running.quantile_ms(0.5),
+                light_load.to_running.quantile_ms(1.0),
             ),
         ),
         row(
@@ -209,22 +225,41 @@ async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measuremen
     ])
 }
 
-/// Launches tasks at `size.light_load_per_second`, a rate that does not saturate the machine. Returns the
-/// tasks started per second and the times from ACCEPT to TASK_RUNNING.
-async fn measure_light_load(load: &mut Load, size: &Size) -> Result<(f64, Times)> {
+/// Subscribes the frameworks and registers the agents.
+async fn populate(fixture: &mut Fixture, size: &Size) -> Result<Load> {
+    let task_duration = TaskDuration::Normal(size.mean_s);
+    let load = Load::subscribe(fixture.address(), size.frameworks, task_duration).await?;
+    eprintln!("  {} agents", size.agents);
+    fixture.start_agents(size.agents, "cpus:2;mem:2048")?;
+    Ok(load)
+}
+
+/// The results at a launch rate that does not saturate the machine.
+struct LightLoad {
+    started_per_second: f64,
+    /// CPU time of the master for each started task.
+    cpu_us_per_task: f64,
+    /// Times from ACCEPT to TASK_RUNNING.
+    to_running: Times,
+}
+
+/// Launches tasks at `size.light_load_per_second`.
+async fn measure_light_load(load: &mut Load, master_pid: i32, size: &Size) -> Result<LightLoad> {
     let rate = size.light_load_per_second;
     eprintln!("  {rate} launches/s");
     load.request_at_rate(rate, Duration::from_secs(size.warm_up_s.into())).await?;
     load.start_recording();
     let (begin, before) = (Instant::now(), load.counts().started);
+    let cpu_before = counters::cpu_seconds(master_pid, false)?;
     load.request_at_rate(rate, Duration::from_secs(size.seconds.into()) / 2).await?;
-    let started_per_second =
-        (load.counts().started - before) as f64 / begin.elapsed().as_secs_f64();
-    let running = times(load.take_latencies().to_running);
-    if running.len() == 0 {
+    let cpu_used = counters::cpu_seconds(master_pid, false)? - cpu_before;
+    let started = (load.counts().started - before) as f64;
+    let started_per_second = started / begin.elapsed().as_secs_f64();
+    let to_running = times(load.take_latencies().to_running);
+    if to_running.len() == 0 {
         bail!("no task started at {rate} launches/s: {:?}", load.counts());
     }
-    Ok((started_per_second, running))
+    Ok(LightLoad { started_per_second, cpu_us_per_task: cpu_used * 1e6 / started, to_running })
 }
 
 fn times(micros: Vec<u64>) -> Times {

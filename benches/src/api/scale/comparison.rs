@@ -1,0 +1,54 @@
+//! Compares the master's CPU time per launch with that of another build (`cargo xtask bench --against … api/scale`).
+//!
+//! The builds take turns, because even an idle cluster of this size would disturb the other cluster. Both run under the
+//! light load: the cost of a launch depends on the rate, so both must reach the same rate.
+
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use mezzo_tests_harness::binary;
+
+use super::{LIGHT_LOAD_CPU_ROW, LightLoad, Size, measure_light_load, populate};
+use crate::api::Fixture;
+use crate::conditions::Conditions;
+use crate::result::{Baseline, Measurement};
+
+/// The index of the build in each turn. The symmetric order cancels a steady drift of the machine's speed.
+const TURNS: [usize; 4] = [0, 1, 1, 0];
+
+pub async fn measure(other: &Path, size: &Size) -> Result<Vec<Measurement>> {
+    let conditions = Conditions::now()?;
+    let programs = [binary("mezzo")?, other.to_owned()];
+    let mut costs = [Vec::new(), Vec::new()];
+    let mut rates = Vec::new();
+    for build in TURNS {
+        let mut fixture = Fixture::start_program(&programs[build], Vec::new(), Vec::new())?;
+        let turn = measure_turn(&mut fixture, size).await;
+        let turn = turn.with_context(|| format!("logs: {}", fixture.logs()))?;
+        eprintln!("  {}: {:.0} us/task", programs[build].display(), turn.cpu_us_per_task);
+        costs[build].push(turn.cpu_us_per_task);
+        rates.push(turn.started_per_second);
+    }
+    let [ours, theirs] = &costs;
+    Ok(vec![Measurement {
+        name: LIGHT_LOAD_CPU_ROW,
+        value: mean(ours),
+        unit: "us/task",
+        goal: None,
+        baseline: Some(Baseline { value: mean(theirs), ratio: mean(ours) / mean(theirs) }),
+        conditions,
+        note: format!(
+            "mean of {ours:.0?}; baseline: {theirs:.0?} with {}; launches/s in the turns: {rates:.0?}",
+            other.display()
+        ),
+    }])
+}
+
+async fn measure_turn(fixture: &mut Fixture, size: &Size) -> Result<LightLoad> {
+    let mut load = populate(fixture, size).await?;
+    measure_light_load(&mut load, fixture.master_pid()?, size).await
+}
+
+fn mean(values: &[f64]) -> f64 {
+    values.iter().sum::<f64>() / values.len() as f64
+}
