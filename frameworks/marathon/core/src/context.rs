@@ -48,6 +48,8 @@ pub(crate) struct Context {
     pub store: Store,
     pub agents: Agents,
     pub conditions: AgentConditions,
+    /// Time of the last search for tasks that belong to no instance.
+    pub searched_at_unix_ns: i64,
     pub holds: Holds,
     pub kept: KeptVolumes,
     pub kills: Kills,
@@ -95,6 +97,7 @@ impl Context {
             roles: Roles::default(),
             writers: Writers::default(),
             reconciliation: Retries::new(RECONCILIATION_RETRIES),
+            searched_at_unix_ns: 0,
             changed_instances: BTreeSet::new(),
             changed_endpoints: BTreeSet::new(),
             ended_endpoints: BTreeSet::new(),

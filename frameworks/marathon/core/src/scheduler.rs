@@ -233,6 +233,7 @@ impl Scheduler {
             }
             Timer::Reconciliation => {
                 cx.call(calls::reconcile(&[]));
+                cx.searched_at_unix_ns = cx.now.unix_ns;
                 let is_urgent = cx.holds.is_recovering(cx.time())
                     || cx.holds.iter().any(|(_, hold)| hold.has_unlisted_stray());
                 cx.needs_inventory = is_urgent || cx.holds.iter().next().is_some();

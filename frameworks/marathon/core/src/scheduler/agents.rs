@@ -8,7 +8,7 @@ use mezzo_proto::v1::scheduler::event;
 use mezzo_toolkit::Condition;
 use mezzo_types::{AgentId, OfferId};
 
-use super::Scheduler;
+use super::{RETURN_DELAY, Scheduler};
 use crate::context::Context;
 use crate::timers::{ShutdownStep, Timer};
 use crate::workload::Workload;
@@ -53,6 +53,12 @@ impl Scheduler {
             }
             // An explanation must not blame the last offer of an agent that makes no offers.
             self.queue.forget_agent(agent);
+        }
+        // A new master does not list the tasks of a silent agent, so repeat a search that the agent has missed.
+        if let (Some(ended), None) = (former.suspicion, suspicion)
+            && ended.silent_since_unix_ns <= self.cx.searched_at_unix_ns
+        {
+            self.cx.shorten_timer(Timer::Reconciliation, RETURN_DELAY);
         }
         // This visit also resumes the updates that have waited for the end of a problem.
         self.for_instances_on(agent, |workload, id, cx| workload.set_suspicion(id, suspicion, cx));

@@ -196,3 +196,19 @@ fn drain_lists_instances_that_cannot_move() {
     let apps = Vec::from_iter(pinned.iter().map(|instance| instance.app.as_str()));
     assert_eq!(apps, ["/db", "/job", "/node", "/tied"]);
 }
+
+#[test]
+fn replaced_task_is_killed_although_its_agent_has_missed_the_search() {
+    let mut world = World::running(2, &[app("/web", 1, json!({}))]);
+    world.cluster.set_unreachable(0, true);
+    world.run(5.0);
+    world.cluster.set_unreachable(0, false);
+    world.cluster.suspect(0, false);
+    world.reconnect();
+    world.run(5.0);
+    assert_eq!(world.ids("/web").len(), 2);
+
+    world.cluster.trust(0);
+    world.run(5.0);
+    assert_eq!(world.tasks("/web", |task| task.agent), [1]);
+}
