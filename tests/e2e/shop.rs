@@ -8,11 +8,13 @@
 //! - `images`: the registry
 //! - `fixture`: the apps, and the developer's commands
 //! - `customers`: the load
+//! - `readme`: the same shop on one machine
 
 mod customers;
 mod fixture;
 mod images;
-mod machines;
+pub(crate) mod machines;
+mod readme;
 mod steps {
     mod apply;
     mod growth;

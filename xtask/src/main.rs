@@ -13,13 +13,14 @@
 //! - `verify`: runs the static checks.
 //! - `test`: runs the tests and the named suites.
 //! - `fresh`: runs the commands of the README on a minimal Debian.
+//! - `upgrade`: builds the previous release, and tests the upgrade from it.
 //! - `nextest`: runs the test programs.
 //! - `vm`: runs tests on Debian's stock kernel.
 //! - `demo`: demonstrates a single-machine cluster.
 //! - `docs`: builds and checks the documentation site.
 //! - `sim`: runs the simulation.
 //! - `kills`, `outages`: run the chaos tests; `chaos` has their shared flags.
-//! - `dist`: builds the Debian package.
+//! - `dist`: builds the files of a release.
 //! - `bench`: runs the benchmarks and generates their page.
 
 mod apt;
@@ -48,6 +49,7 @@ mod screenshots;
 mod sim;
 mod steps;
 mod test;
+mod upgrade;
 mod verify;
 mod vm;
 mod web;
@@ -115,7 +117,7 @@ enum Command {
     Screenshots(screenshots::Options),
     /// Build the documentation site, check its links and run its tutorial
     Docs(docs::Options),
-    /// Build the Debian package
+    /// Build the Debian package, the tar archive and the client for Windows (docs/development/releases.md)
     Dist(dist::Options),
     /// Run benchmarks and write docs/development/benchmarks.md
     Bench(bench::Options),

@@ -8,6 +8,7 @@ use mezzo_tests_harness::{binary, output, output_of, scaled_timeout};
 
 use super::{Fixture, random_bytes};
 use crate::images::succeeded;
+use crate::memory::heap_kib;
 
 #[test]
 fn pipes_carry_binary_data_and_their_end() {
@@ -68,11 +69,6 @@ fn gigabyte_to_slow_reader_does_not_grow_the_daemons() {
     }
     succeeded(&output_of(client).expect("mezzo should end"));
     assert_eq!(total, 1 << 30);
-}
-
-fn heap_kib(pid: i32) -> Option<u64> {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    status.split_once("RssAnon:")?.1.split_whitespace().next()?.parse().ok()
 }
 
 #[test]

@@ -1,9 +1,7 @@
 //! A rolling upgrade of the masters while tasks run.
 //!
-//! This build, limited to version 1 of the registry's storage format, stands in for the older release. Before a
-//! release, set `MEZZO_PREVIOUS=/path/to/mezzo` to test against the real previous binary.
-
-use std::path::PathBuf;
+//! This build, limited to version 1 of the registry's storage format, stands in for the older release. The suite
+//! `upgrade` uses the real previous release.
 
 use mezzo_sdk::v1::TaskState;
 use mezzo_tests_harness::{Cluster, Masters, Options};
@@ -13,22 +11,8 @@ use serde_json::Value;
 use crate::framework::{Probe, task};
 use crate::recovery::failover::wait_for_agent;
 
-/// A master of the older release.
-struct OlderRelease {
-    program: Option<PathBuf>,
-    flags: Vec<&'static str>,
-}
-
-impl OlderRelease {
-    fn find() -> Self {
-        let program = std::env::var_os("MEZZO_PREVIOUS").map(PathBuf::from);
-        let flags = match program {
-            Some(_) => Vec::new(),
-            None => vec!["--cluster-format-max", "1"],
-        };
-        Self { program, flags }
-    }
-}
+/// The flags that make a master act like the older release.
+const OLDER_FLAGS: [&str; 2] = ["--cluster-format-max", "1"];
 
 /// Returns, for each master: its release, the newest registry format that it supports, and the registry format that the
 /// cluster uses.
@@ -43,14 +27,12 @@ fn formats(masters: &Masters) -> Option<Vec<(Value, u64, u64)>> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rolling_upgrade_raises_format_and_keeps_tasks() {
-    let older = OlderRelease::find();
     let mut masters = Masters::prepare(3).expect("the masters should be set up");
     let addresses = masters.addresses();
     let common_flags = ["--initial-cluster", &addresses, "--root-submissions"];
     for index in 0..3 {
-        masters.set_program(index, older.program.clone());
         masters
-            .start(index, &[&common_flags[..], &older.flags].concat())
+            .start(index, &[&common_flags[..], &OLDER_FLAGS].concat())
             .expect("the process should start");
     }
     masters.leader().expect("a master should be leader");
@@ -73,7 +55,6 @@ async fn rolling_upgrade_raises_format_and_keeps_tasks() {
             "the format should stay 1 with {index} upgraded masters: {reported:?}"
         );
         masters.signal_and_wait(index, Signal::SIGTERM).expect("the master should exit");
-        masters.set_program(index, None);
         masters.start(index, &common_flags).expect("the newer master should start");
         masters.leader().expect("a master should be leader");
         wait_for_agent(&mut masters);
@@ -94,14 +75,13 @@ async fn rolling_upgrade_raises_format_and_keeps_tasks() {
     let leader = masters.leader().expect("a master should be leader");
     let old = (leader + 1) % 3;
     masters.signal_and_wait(old, Signal::SIGTERM).expect("the master should exit");
-    masters.set_program(old, older.program.clone());
-    let flags = [&common_flags[..], &older.flags].concat();
+    let flags = [&common_flags[..], &OLDER_FLAGS].concat();
     let error = masters.startup_error(old, &[], &flags).expect("the master should refuse to start");
     assert!(error.contains("format 6"), "{error}");
     masters.lose_disk(old).expect("the work directory should be deleted");
     let leader_address = masters.address(leader).to_owned();
     let error = masters
-        .startup_error(old, &["join", &leader_address], &older.flags)
+        .startup_error(old, &["join", &leader_address], &OLDER_FLAGS)
         .expect("the master should refuse to start");
     assert!(error.contains("the cluster uses registry format 6"), "{error}");
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, ensure};
-use mezzo_tests_harness::{HttpsSite, Machine, Visitors};
+use mezzo_tests_harness::{HttpsSite, JoinedCluster, Machine, Visitors};
 use serde_json::Value;
 
 use super::customers::{Customers, HOST};
@@ -31,7 +31,7 @@ impl Shop {
     /// Returns when all routers confirm orders.
     pub(super) fn open() -> Result<Self> {
         let images = Images::publish()?;
-        let mut machines = Machines::start()?;
+        let mut machines = Machines::join(JoinedCluster::init(&[])?)?;
         machines.agents.iter().try_for_each(|agent| images.registry.serve_to(agent))?;
         let site = HttpsSite::generate(HOST)?;
         machines.laptop.run_with_input(&words("secret set web/certificate"), site.pem())?;

@@ -1,4 +1,4 @@
-//! The machines of the shop, set up by `mezzo cluster` with default settings.
+//! The machines of the suites `shop` and `upgrade`, set up by `mezzo cluster` with default settings.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -7,17 +7,17 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use mezzo_tests_harness::{JoinedCluster, Machine, eventually, retry};
 
-pub(super) struct Machines {
+pub(crate) struct Machines {
     /// The laptop of a developer with the role `shop`.
-    pub(super) laptop: Machine,
-    pub(super) agents: [Machine; 3],
+    pub(crate) laptop: Machine,
+    pub(crate) agents: [Machine; 3],
     joined_masters: [Machine; 2],
     cluster: JoinedCluster,
 }
 
 impl Machines {
-    pub(super) fn start() -> Result<Self> {
-        let mut cluster = JoinedCluster::init(&[])?;
+    /// Adds the other machines to a new `cluster`.
+    pub(crate) fn join(mut cluster: JoinedCluster) -> Result<Self> {
         let joined_masters = [cluster.add_master()?, cluster.add_master()?];
         let agents = [cluster.add_agent()?, cluster.add_agent()?, cluster.add_agent()?];
         let laptop = cluster.add_user("ann", &["--role", "shop"])?;
@@ -27,17 +27,17 @@ impl Machines {
     }
 
     /// Returns the first master's machine, whose commands act as an administrator.
-    pub(super) fn operator(&self) -> &Machine {
+    pub(crate) fn operator(&self) -> &Machine {
         &self.cluster.first
     }
 
     /// Returns the HTTPS address of the router on each master's machine.
-    pub(super) fn routers(&self) -> Vec<String> {
+    pub(crate) fn routers(&self) -> Vec<String> {
         self.masters().map(Machine::https_address).collect()
     }
 
     /// Returns the master's machine that has this address.
-    pub(super) fn master(&mut self, ip: Ipv4Addr) -> Result<&mut Machine> {
+    pub(crate) fn master(&mut self, ip: Ipv4Addr) -> Result<&mut Machine> {
         let mut masters = [&mut self.cluster.first].into_iter().chain(&mut self.joined_masters);
         masters.find(|master| master.ip() == ip).with_context(|| format!("{ip} is not a master"))
     }
@@ -78,16 +78,16 @@ impl Machines {
     }
 
     /// Describes the state of the cluster, for the report of a failure.
-    pub(super) fn diagnosis(&self) -> String {
+    pub(crate) fn diagnosis(&self) -> String {
         self.operator().diagnosis(self.masters().chain(&self.agents))
     }
 
-    pub(super) fn masters(&self) -> impl Iterator<Item = &Machine> {
+    pub(crate) fn masters(&self) -> impl Iterator<Item = &Machine> {
         [&self.cluster.first].into_iter().chain(&self.joined_masters)
     }
 
     /// Waits until `mezzo LIST` shows `count` rows in `state`.
-    pub(super) fn wait_for_rows(&self, list: &str, state: &str, count: usize) -> Result<()> {
+    pub(crate) fn wait_for_rows(&self, list: &str, state: &str, count: usize) -> Result<()> {
         let found = eventually(&format!("{count} {list} to be {state}"), || {
             let rows = self.operator().rows(&[list]).ok()?;
             (rows.iter().filter(|row| row["state"] == state).count() == count).then_some(())

@@ -3,12 +3,14 @@
 mod inspection;
 mod machine;
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
 pub use self::machine::Machine;
+use crate::cluster::binary;
 use crate::network::Network;
 use crate::timeouts::scaled_timeout;
 
@@ -34,8 +36,17 @@ impl JoinedCluster {
 
     /// Like [`init`](Self::init), with environment variables for the first machine and its daemons.
     pub fn init_with(flags: &[&str], environment: &[(&str, &str)]) -> Result<Self> {
+        Self::init_with_program(&binary("mezzo")?, flags, environment)
+    }
+
+    /// Like [`init_with`](Self::init_with), with another `mezzo`. Each new machine gets the first machine's program.
+    pub fn init_with_program(
+        program: &Path,
+        flags: &[&str],
+        environment: &[(&str, &str)],
+    ) -> Result<Self> {
         let network = Arc::new(Network::new(MACHINES_MAX)?);
-        let mut first = Machine::new(network.clone(), 0)?;
+        let mut first = Machine::new(network.clone(), 0, program.to_owned())?;
         environment.iter().for_each(|(name, value)| first.set_variable(name, value));
         let instructions = first.start(&[&["cluster", "init"], flags].concat())?;
         Ok(Self { first, instructions, network, machine_count: 1 })
@@ -45,7 +56,7 @@ impl JoinedCluster {
     pub fn machine(&mut self) -> Result<Machine> {
         ensure!(self.machine_count < MACHINES_MAX, "the network has only {MACHINES_MAX} hosts");
         self.machine_count += 1;
-        Machine::new(self.network.clone(), self.machine_count - 1)
+        Machine::new(self.network.clone(), self.machine_count - 1, self.first.program.clone())
     }
 
     /// Creates a token. `arguments` follow `mezzo cluster token create`, such as `["agent", "--ttl", "1s"]`.

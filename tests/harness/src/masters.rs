@@ -24,8 +24,6 @@ pub struct Masters {
     addresses: Vec<String>,
     _reserved_ports: Vec<TcpSocket>,
     running: Vec<Option<Child>>,
-    /// The binary of each master, if it is not the binary of this build.
-    programs: Vec<Option<PathBuf>>,
     environment: Vec<(String, String)>,
     flags: Vec<String>,
 }
@@ -51,14 +49,12 @@ impl Masters {
             .map(|socket| Ok(socket.local_addr()?.to_string()))
             .collect::<std::io::Result<_>>()?;
         let running = (0..count).map(|_| None).collect();
-        let (directory, programs) =
-            (directory.context("cannot create a temporary directory")?, vec![None; count]);
+        let directory = directory.context("cannot create a temporary directory")?;
         Ok(Self {
             directory,
             addresses,
             _reserved_ports: reserved_ports,
             running,
-            programs,
             environment: Vec::new(),
             flags: Vec::new(),
         })
@@ -102,11 +98,6 @@ impl Masters {
 
     pub fn pid(&self, index: usize) -> Option<i32> {
         self.running[index].as_ref().and_then(|child| i32::try_from(child.id()).ok())
-    }
-
-    /// Sets a master's binary, from its next start. The default is the binary of this build.
-    pub fn set_program(&mut self, index: usize, program: Option<PathBuf>) {
-        self.programs[index] = program;
     }
 
     /// Starts or restarts a member of the initial cluster.
@@ -226,10 +217,7 @@ impl Masters {
     fn command(&self, index: usize, subcommand: &[&str], flags: &[&str]) -> Result<Command> {
         let (_, port) =
             self.addresses[index].rsplit_once(':').context("the address has no port")?;
-        let mut command = Command::new(match &self.programs[index] {
-            Some(program) => program.clone(),
-            None => binary("mezzo")?,
-        });
+        let mut command = Command::new(binary("mezzo")?);
         command.arg("master").args(subcommand).args(["--port", port, "--work-dir"]);
         command.arg(self.work_dir(index)).args(flags).args(&self.flags);
         command.envs(self.environment.iter().map(|(name, value)| (name, value)));

@@ -16,7 +16,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::{eventually, retry};
-use crate::cluster::{Options, binary};
+use crate::cluster::Options;
 use crate::leftovers::Leftovers;
 use crate::network::Network;
 use crate::processes::{Init, inits};
@@ -27,6 +27,8 @@ use crate::wire::{Host, ip};
 pub struct Machine {
     network: Arc<Network>,
     number: usize,
+    /// The `mezzo` that is installed on this machine.
+    pub(super) program: PathBuf,
     directory: TempDir,
     environment: Vec<(String, OsString)>,
     leftovers: Leftovers,
@@ -37,7 +39,7 @@ pub struct Machine {
 }
 
 impl Machine {
-    pub(super) fn new(network: Arc<Network>, number: usize) -> Result<Self> {
+    pub(super) fn new(network: Arc<Network>, number: usize, program: PathBuf) -> Result<Self> {
         network.host(number).run(|| ip("route add default dev wire"))?;
         let directory = tempfile::Builder::new().prefix("mezzo-e2e-").tempdir()?;
         let root = directory.path();
@@ -62,6 +64,7 @@ impl Machine {
         Ok(Self {
             network,
             number,
+            program,
             directory,
             environment,
             leftovers,
@@ -107,6 +110,11 @@ impl Machine {
     /// Sets an environment variable for all later commands, and for the daemons that they start.
     pub fn set_variable(&mut self, name: &str, value: &str) {
         self.environment.push((name.to_owned(), value.into()));
+    }
+
+    /// Uses another `mezzo` for all later commands, and for the daemons that they start.
+    pub fn set_program(&mut self, program: &Path) {
+        self.program = program.to_owned();
     }
 
     /// Starts `mezzo` with piped output.
@@ -312,7 +320,7 @@ impl Machine {
         stdout: Stdio,
         stderr: Stdio,
     ) -> Result<Child> {
-        let mut command = Command::new(binary("mezzo")?);
+        let mut command = Command::new(&self.program);
         command.args(arguments).env_remove("MEZZO_MASTER").envs(self.environment.clone());
         command.stdin(stdin).stdout(stdout).stderr(stderr);
         self.host().run(|| command.spawn()).context("cannot run mezzo")

@@ -1,0 +1,26 @@
+//! The suite `upgrade`: the procedures of `docs/operations/upgrades.md`, on clusters that the previous release has set up.
+//!
+//! - `release`: the two releases, and their installation on a machine
+//! - `fixture`: six machines, and the order in which they change their release
+//! - `workloads`: the apps, the job and the service that must keep running
+//! - `new_features`: the upgrade, and the features that it brings
+//! - `downgrades`: the way back, and its limits
+
+mod downgrades;
+mod fixture;
+mod new_features;
+mod release;
+mod workloads;
+
+use anyhow::Result;
+use mezzo_tests_harness::Machine;
+
+/// Runs a `mezzo` command, and returns its stdout. Spaces separate the arguments, and the text after ` -- ` is a shell
+/// script.
+fn run(machine: &Machine, line: &str) -> Result<String> {
+    let arguments = match line.split_once(" -- ") {
+        Some((words, script)) => Vec::from_iter(words.split(' ').chain(["--", "sh", "-c", script])),
+        None => Vec::from_iter(line.split(' ')),
+    };
+    machine.run(&arguments)
+}
