@@ -1,6 +1,7 @@
 //! Builds, installs, starts, upgrades and removes the Debian package in a systemd container. A running task must
 //! survive every step.
 
+mod archive;
 mod cluster;
 mod machine;
 mod reboot;
@@ -11,23 +12,26 @@ use std::process::Command;
 
 use self::machine::{Machine, text};
 
-/// Builds the package with `cargo xtask dist` in the dev profile and returns its path.
+/// Builds the Debian package, and returns its path.
 fn dist(revision: u32, output: &Path) -> PathBuf {
+    run_dist(&["deb", &format!("--revision={revision}")], output, ".deb")
+}
+
+/// Runs `cargo xtask dist` in the dev profile, and returns the path of the file that ends in `suffix`.
+fn run_dist(arguments: &[&str], output: &Path, suffix: &str) -> PathBuf {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
     command.args(["run", "--quiet", "--locked", "--package", "xtask", "--", "dist"]);
-    command.arg("--profile=dev").arg(format!("--revision={revision}")).arg("--output").arg(output);
+    command.arg("--profile=dev").args(arguments).arg("--output").arg(output);
     let root = Path::new(env!("CARGO_MANIFEST_DIR"))
         .ancestors()
         .nth(2)
         .expect("the crate should be inside the repository");
     let result = command.current_dir(root).output().expect("cargo should run");
     assert!(result.status.success(), "{}{}", text(&result.stdout), text(&result.stderr));
-    let path = PathBuf::from(
-        text(&result.stdout).lines().last().expect("`cargo xtask dist` should print a path"),
-    );
-    assert!(path.is_file(), "{path:?}");
-    path
+    let stdout = text(&result.stdout);
+    let path = stdout.lines().rfind(|line| line.ends_with(suffix));
+    path.expect("`cargo xtask dist` should print the path").into()
 }
 
 /// Repacks a package with a modified launcher binary.

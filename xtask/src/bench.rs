@@ -19,8 +19,9 @@ const RESULTS_FILE: &str = "docs/development/benchmarks.jsonl";
 const PAGE: &str = "docs/development/benchmarks.md";
 
 /// The package of the benchmarks, and the packages of the programs that they start.
-const BENCHES: &str = "mezzo-benches";
-const PROGRAMS: &[&str] = &["mezzo", "mezzo-agent-launcher", "mezzo-agent-simulated", "mezzo-jni"];
+pub const BENCHES: &str = "mezzo-benches";
+pub const PROGRAMS: &[&str] =
+    &["mezzo", "mezzo-agent-launcher", "mezzo-agent-simulated", "mezzo-jni"];
 
 /// Benchmarks that need no other binaries.
 const STANDALONE: [&str; 2] = ["allocator", "log"];
@@ -40,8 +41,9 @@ pub struct Options {
     /// Build as for the Debian package, which takes much longer; needed to replace the results of a release build
     #[arg(long)]
     release: bool,
-    /// Only compare the cost per task with another build of `mezzo`, which needs its `mezzo-launcher` beside it
-    #[arg(long, value_name = "PROGRAM", conflicts_with_all = ["names", "quick"])]
+    /// Only compare the cost per task with another build of `mezzo`, which needs its `mezzo-launcher` beside it;
+    /// for the benchmarks `launch` (the default) and `api/scale`
+    #[arg(long, value_name = "PROGRAM", conflicts_with = "quick")]
     against: Option<PathBuf>,
     /// Also write the results to this file as JSON Lines
     #[arg(long, value_name = "FILE")]
@@ -73,7 +75,7 @@ pub fn run(options: &Options) -> Result<()> {
     let program = cargo::target()?.join(profile).join("mezzo-benches");
     let mut benches = cargo::in_workspace(&program);
     match against {
-        Some(other) => benches.arg("against").arg(std::path::absolute(other)?),
+        Some(other) => benches.arg("against").arg(std::path::absolute(other)?).args(names),
         None => benches.args(quick.then_some("--quick")).args(names),
     };
     benches.env("MEZZO_BENCH_PROFILE", profile).stdout(Stdio::piped());

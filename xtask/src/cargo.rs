@@ -1,5 +1,6 @@
 //! Runs child commands. `cargo` gets the same environment as when it is run from a shell.
 
+use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -96,6 +97,38 @@ pub fn release_command<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Comm
     let mut command = command(arguments);
     command.env("ROCKSDB_COMPILE", "1");
     command
+}
+
+/// Returns the name of a profile's directory below the target directory.
+pub fn profile_directory(profile: &str) -> &str {
+    if profile == "dev" { "debug" } else { profile }
+}
+
+/// A crate as a build compiles it.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub struct Crate {
+    /// Name and version, such as `tokio v1.0.0`.
+    pub name: String,
+    /// Enabled features, separated by commas.
+    pub features: String,
+}
+
+/// Returns the packages of `selection` and their dependencies of the kinds `edges`.
+///
+/// # Errors
+/// When `cargo tree` fails.
+pub fn tree(selection: &[&str], edges: &str) -> Result<BTreeSet<Crate>> {
+    let mut tree =
+        command(["tree", "--locked", "--prefix=none", "--format={f} {p}", "--edges", edges]);
+    tree.args(selection);
+    let mut crates = BTreeSet::new();
+    for line in read(tree)?.lines() {
+        if let [features, name, version, ..] = Vec::from_iter(line.split(' '))[..] {
+            crates
+                .insert(Crate { name: format!("{name} {version}"), features: features.to_owned() });
+        }
+    }
+    Ok(crates)
 }
 
 /// Returns whether `cargo run` sets this variable to describe the crate.

@@ -2,6 +2,7 @@
 //!
 //! The standard library is compiled from conda-forge's sources, so the suite needs no rustup targets.
 
+use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::Result;
@@ -16,12 +17,23 @@ pub const SELECTION: [&str; 3] = ["--package", "mezzo", "--no-default-features"]
 /// The key `links` in the manifest of ring. It changes with each release.
 const RING_LINKS: &str = "ring_core_0_17_14_";
 
+/// Builds `mezzo.exe`, and returns its path.
+///
+/// # Errors
+/// When a tool cannot be installed, or the build fails.
+pub fn build_windows(profile: &str) -> Result<PathBuf> {
+    let mut build = cross_command("build", WINDOWS)?;
+    build.args(["--profile", profile]);
+    cargo::run(build)?;
+    Ok(target_directory()?.join(WINDOWS).join(cargo::profile_directory(profile)).join("mezzo.exe"))
+}
+
 /// Builds `mezzo.exe`, and runs its tests.
 ///
 /// # Errors
 /// When a tool cannot be installed, or the build or a test fails.
 pub fn test_windows(filters: &[String]) -> Result<()> {
-    cargo::run(cross_command("build", WINDOWS)?)?;
+    build_windows("dev")?;
     nextest::run(&["--profile=client"], filters)
 }
 
@@ -36,8 +48,12 @@ pub fn check_macos() -> Result<()> {
     cargo::run(check)
 }
 
+fn target_directory() -> Result<PathBuf> {
+    Ok(cargo::target()?.join("client"))
+}
+
 fn cross_command(subcommand: &str, target: &str) -> Result<Command> {
-    let directory = cargo::target()?.join("client");
+    let directory = target_directory()?;
     let mut command = cargo::command([subcommand, "--target", target, "--locked", "-Zbuild-std"]);
     command.args(SELECTION).arg("--target-dir").arg(&directory);
     command.env("RUSTC", prebuilt::rustc_with_sources(&directory)?).env("RUSTC_BOOTSTRAP", "1");

@@ -11,7 +11,9 @@
 //! 6. *Layers*: the agent's crates depend on each other only as [`AGENT_LAYERS`] allows.
 //! 7. *Ownership*: the structs in [`OWNED_RECORDS`] have no `pub` or `pub(crate)` fields.
 //! 8. *Portable client*: see [`portability`].
+//! 9. *Released features*: see [`features`].
 
+mod features;
 mod portability;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -153,6 +155,7 @@ const OWNED_RECORDS: &[(&str, &str)] = &[
 pub fn run() -> Result<()> {
     let workspace = Workspace::read()?;
     let mut violations = workspace.violations();
+    violations.extend(features::violations()?);
     violations.extend(portability::violations()?);
     for (path, record) in OWNED_RECORDS {
         let source = std::fs::read_to_string(cargo::root().join(path))

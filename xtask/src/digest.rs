@@ -27,7 +27,11 @@ pub fn list_digests(root: &Path, paths: &[&str]) -> Result<String> {
     files.iter().map(line).collect()
 }
 
-fn collect_files(path: PathBuf, files: &mut Vec<PathBuf>) -> Result<()> {
+/// Adds the file `path`, or all files below the directory `path`, to `files`.
+///
+/// # Errors
+/// When a directory cannot be read.
+pub fn collect_files(path: PathBuf, files: &mut Vec<PathBuf>) -> Result<()> {
     if !path.is_dir() {
         files.push(path);
         return Ok(());

@@ -32,7 +32,8 @@ pub fn prepare() -> Result<()> {
         variables.push(("ROCKSDB_INCLUDE_DIR", library.join("include")));
     }
     let jemalloc = packages::jemalloc();
-    if jemalloc.exists() {
+    // jemalloc aborts on larger pages than it was compiled for. On arm64, the crate's own build allows all page sizes.
+    if cfg!(target_arch = "x86_64") && jemalloc.exists() {
         variables.push(("JEMALLOC_OVERRIDE", jemalloc));
     }
     let text = file_text(&variables);

@@ -66,6 +66,8 @@ const IPTABLES: Package = program("iptables", "iptables", "maps ports for CNI pl
 const JDK: Package = program("default-jdk-headless", "javac", "compiles Java frameworks");
 const NFTABLES: Package = program("nftables", "nft", "publishes the ports of tasks");
 const DIG: Package = program("bind9-dnsutils", "dig", "provides the DNS client dig");
+const MINGW: Package =
+    program("gcc-mingw-w64-x86-64-win32", "x86_64-w64-mingw32-gcc", "links programs for Windows");
 const EXT4: Package = program("e2fsprogs", "mkfs.ext4", "formats disks with ext4");
 
 /// Packages without which Mezzo does not compile.
@@ -157,6 +159,9 @@ pub const PACKAGING: &[Package] = &[
     program("binutils", "strip", "strips the binaries"),
 ];
 
+pub const WINDOWS_PACKAGING: &[Package] =
+    &[MINGW, program("zip", "zip", "packs the client for Windows")];
+
 pub const SYSTEMD: &[Package] =
     &[program("systemd", "systemd-analyze", "starts the packaged daemons in a container")];
 
@@ -174,7 +179,7 @@ pub const PODMAN: &[Package] = &[
 ];
 
 pub const WINE: &[Package] = &[
-    program("gcc-mingw-w64-x86-64-win32", "x86_64-w64-mingw32-gcc", "links programs for Windows"),
+    MINGW,
     program("wine", "wine", "runs the client for Windows"),
     custom("wine64", has_wine64, "loads 64-bit programs"),
 ];

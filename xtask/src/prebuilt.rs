@@ -1,4 +1,4 @@
-//! Prebuilt packages from conda-forge: nextest, mdBook, Node.js, Rust's sources, and RocksDB as a shared library for development builds.
+//! Prebuilt packages from conda-forge: nextest, mdBook, linters, Node.js, Rust's sources, and RocksDB as a shared library for development builds.
 //!
 //! Programs load RocksDB by its absolute path. Setting `LD_LIBRARY_PATH` would also work, but every task that an agent
 //! starts would inherit that variable.
@@ -20,6 +20,8 @@ const CRATE: &str = "librocksdb-sys";
 const SHARED_LIBRARIES: &str = "/var/cache/mezzo-build";
 /// Oldest major and minor version of Node.js that Vite supports.
 const OLDEST_NODE: (u32, u32) = (20, 19);
+/// The versions are fixed, so that a new lint cannot fail an unchanged commit.
+const SCRIPT_LINTERS: [&str; 2] = ["actionlint=1.7.12", "shellcheck=0.11.0"];
 
 pub const NEXTEST: Tool =
     Tool { name: "cargo-nextest", version: "0.9.132", features: "default-no-update" };
@@ -110,6 +112,23 @@ impl Tool {
         }
         Ok(directory.join("bin").join(name))
     }
+}
+
+/// Installs actionlint and ShellCheck if they are missing, and returns the directory of both programs.
+///
+/// # Errors
+/// When no conda package manager is available, or the installation fails.
+pub fn script_linters() -> Result<PathBuf> {
+    let target = cargo::target()?;
+    let directory = target.join(SCRIPT_LINTERS.join("-").replace('=', "-"));
+    if !directory.exists() {
+        let staging = tempfile::tempdir_in(target)?;
+        let staged = staging.path().join("installed");
+        create_environment(require_manager()?, &staged, &SCRIPT_LINTERS)?;
+        std::fs::rename(&staged, &directory)
+            .context("cannot move the linters out of their staging directory")?;
+    }
+    Ok(directory.join("bin"))
 }
 
 /// Returns the directory into which [`install_node`] installs. [`cargo::in_workspace`] puts its programs on the `PATH`.

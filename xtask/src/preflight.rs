@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use nix::unistd::{AccessFlags, access, geteuid};
 
 use crate::packages::Package;
-use crate::{apt, host};
+use crate::{apt, host, prebuilt};
 
 /// A property of the machine that some tests or scenarios need.
 #[derive(Clone, Copy)]
@@ -21,6 +21,8 @@ pub enum Requirement {
     FileSystem(&'static str),
     /// A package that is installed, or that the command can install.
     Package(Package),
+    /// A package manager for conda-forge.
+    Conda,
 }
 
 impl Requirement {
@@ -54,6 +56,9 @@ impl Requirement {
                 "the package {} is missing",
                 package.name
             ),
+            Requirement::Conda => {
+                ensure!(prebuilt::require_manager().is_ok(), "micromamba is not installed");
+            }
         }
         Ok(())
     }

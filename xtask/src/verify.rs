@@ -2,14 +2,26 @@
 
 use anyhow::Result;
 
+use crate::preflight::{Preflight, Requirement};
 use crate::steps::Steps;
-use crate::{cargo, dependency_rules, ebpf, host, web};
+use crate::{cargo, dependency_rules, ebpf, host, prebuilt, web};
+
+/// The scripts that run as root on users' machines.
+const INSTALLATION_SCRIPTS: [&str; 4] = [
+    "packaging/install.sh",
+    "packaging/debian/postinst",
+    "packaging/debian/postrm",
+    "packaging/debian/prerm",
+];
 
 /// `cargo xtask verify`: runs all static checks, the fastest first.
 ///
 /// # Errors
 /// When a step fails.
 pub fn run() -> Result<()> {
+    let mut preflight = Preflight::default();
+    let can_lint_scripts = preflight.allows("actionlint and ShellCheck", Requirement::Conda);
+    preflight.announce()?;
     host::prepare(&[])?;
     let mut steps = Steps::default();
     steps.run("format", || {
@@ -20,6 +32,9 @@ pub fn run() -> Result<()> {
     steps.run("law", dependency_rules::run);
     steps.run("ebpf hash", ebpf::verify);
     steps.run("web hash", web::verify);
+    if can_lint_scripts {
+        steps.run("scripts", lint_scripts);
+    }
     steps.run("web", || web::run_script("check", &[]));
     steps.run("lints", || {
         let arguments = ["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"];
@@ -37,7 +52,21 @@ pub fn run() -> Result<()> {
         doc.env("RUSTDOCFLAGS", "-D warnings");
         cargo::run(doc)
     });
+    preflight.print();
     steps.finish()
+}
+
+/// Checks the release workflow and the installation scripts.
+fn lint_scripts() -> Result<()> {
+    let linters = prebuilt::script_linters()?;
+    let mut actionlint = cargo::in_workspace(linters.join("actionlint"));
+    actionlint
+        .arg("-shellcheck")
+        .arg(linters.join("shellcheck"))
+        .arg(".github/workflows/release.yml");
+    let mut shellcheck = cargo::in_workspace(linters.join("shellcheck"));
+    shellcheck.args(INSTALLATION_SCRIPTS);
+    cargo::run(actionlint).and(cargo::run(shellcheck))
 }
 
 /// `cargo xtask fix`: applies automatic lint fixes and formats the code.

@@ -26,8 +26,7 @@ pub fn bundle(tree: &Tree, binary: &Path) -> Result<()> {
         return Ok(());
     };
     for library in &libraries {
-        let content = std::fs::read(library).with_context(|| format!("cannot read {library:?}"))?;
-        tree.write_file(&format!("{DIRECTORY}/{}", name(library)), false, &content)?;
+        tree.copy(library, &format!("{DIRECTORY}/{}", name(library)))?;
     }
     // Patch only the binary's reference to RocksDB. RocksDB finds the other bundled libraries in its own directory.
     let prefix = rocksdb
@@ -35,8 +34,9 @@ pub fn bundle(tree: &Tree, binary: &Path) -> Result<()> {
         .and_then(Path::parent)
         .context("cannot determine the directory of the RocksDB library")?;
     let mut patch = std::process::Command::new(prefix.join("bin/patchelf"));
-    patch.arg("--replace-needed").arg(rocksdb).arg(format!("/{DIRECTORY}/{}", name(rocksdb)));
-    patch.arg(binary);
+    patch.arg("--replace-needed").arg(rocksdb).arg(name(rocksdb));
+    // The path is relative to `usr/bin`, so that an unpacked archive runs too.
+    patch.args(["--set-rpath", "$ORIGIN/../lib/mezzo"]).arg(binary);
     cargo::run(patch)
 }
 
@@ -54,9 +54,9 @@ fn name(path: &Path) -> String {
 ///
 /// # Errors
 /// When `dpkg-shlibdeps` fails or names no package.
-pub fn dependencies(staging: &Path, tree: &Tree, binaries: &[PathBuf]) -> Result<String> {
+pub fn dependencies(tree: &Tree, binaries: &[PathBuf]) -> Result<String> {
     // `dpkg-shlibdeps` requires a `debian/control` file in its working directory, but does not use the content.
-    let debian = staging.join("debian");
+    let debian = tree.parent().join("debian");
     let write = || {
         std::fs::create_dir(&debian)?;
         std::fs::write(
@@ -67,11 +67,10 @@ pub fn dependencies(staging: &Path, tree: &Tree, binaries: &[PathBuf]) -> Result
     write().with_context(|| format!("cannot write to {debian:?}"))?;
     let mut shlibdeps = command("dpkg-shlibdeps", &["-O"]);
     if tree.path(DIRECTORY).exists() {
-        // Let `dpkg-shlibdeps` find the bundled libraries in the package's tree. No installed package owns them, so it
-        // must ignore their missing dependency information.
-        shlibdeps.arg(format!("-l{}", tree.root().display())).arg("--ignore-missing-info");
+        // No installed package owns the bundled libraries, so they have no dependency information.
+        shlibdeps.arg("--ignore-missing-info");
     }
-    shlibdeps.args(binaries).current_dir(staging);
+    shlibdeps.args(binaries).current_dir(tree.parent());
     let output = cargo::read(shlibdeps)?;
     let depends = output.trim().strip_prefix("shlibs:Depends=").map(str::to_owned);
     let depends = depends.context("dpkg-shlibdeps did not say what the binaries depend on")?;

@@ -6,18 +6,29 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result};
+use tempfile::TempDir;
 
+use super::{command, read};
 use crate::cargo;
+use crate::digest::collect_files;
 
-/// A directory that becomes a package.
+/// A temporary directory that becomes a package or an archive.
 pub struct Tree {
+    parent: TempDir,
     root: PathBuf,
 }
 
 impl Tree {
-    pub fn new(root: PathBuf) -> Result<Self> {
+    pub fn new(name: &str) -> Result<Self> {
+        let parent = tempfile::tempdir().context("cannot create a temporary directory")?;
+        let root = parent.path().join(name);
         make_directory(&root)?;
-        Ok(Self { root })
+        Ok(Self { parent, root })
+    }
+
+    /// Returns the temporary directory that contains the root.
+    pub fn parent(&self) -> &Path {
+        self.parent.path()
     }
 
     pub fn root(&self) -> &Path {
@@ -46,6 +57,21 @@ impl Tree {
         Ok(path)
     }
 
+    /// Copies a file into the tree. Only scripts become executable, regardless of the source's mode.
+    pub fn copy(&self, source: impl AsRef<Path>, relative_path: &str) -> Result<PathBuf> {
+        let content = read(source)?;
+        self.write_file(relative_path, content.starts_with(b"#!"), &content)
+    }
+
+    /// Copies a program or a library without its symbols. `tool` is the `strip` program of the binary's platform.
+    pub fn copy_stripped(&self, tool: &str, source: &Path, relative_path: &str) -> Result<PathBuf> {
+        let path = self.write_file(relative_path, !relative_path.ends_with(".so"), b"")?;
+        let mut strip = command(tool, &["--strip-unneeded", "--remove-section=.comment", "-o"]);
+        strip.arg(&path).arg(source);
+        cargo::run(strip)?;
+        Ok(path)
+    }
+
     /// Writes a gzip file without a timestamp, as Debian requires for documentation.
     pub fn compress(&self, relative_path: &str, content: &[u8]) -> Result<()> {
         let path = self.write_file(relative_path, false, content)?;
@@ -57,7 +83,7 @@ impl Tree {
     /// Returns the content of the `md5sums` control file, which covers all files except dpkg's control files.
     pub fn md5sums(&self) -> Result<String> {
         let mut files = Vec::new();
-        collect(&self.root, &mut files)?;
+        collect_files(self.root.clone(), &mut files)?;
         let names = files.iter().filter_map(|path| path.strip_prefix(&self.root).ok());
         let mut names: Vec<&Path> = names.filter(|name| !name.starts_with("DEBIAN")).collect();
         names.sort_unstable();
@@ -69,24 +95,11 @@ impl Tree {
     /// Size of the installed files, each rounded up to a kilobyte.
     pub fn kilobytes(&self) -> Result<u64> {
         let mut files = Vec::new();
-        collect(&self.root, &mut files)?;
+        collect_files(self.root.clone(), &mut files)?;
         let size = |path: &PathBuf| fs::metadata(path).map(|meta| meta.len().div_ceil(1024));
         let sizes = files.iter().map(size).collect::<std::io::Result<Vec<_>>>();
         Ok(sizes.context("cannot compute the installed size of the package")?.into_iter().sum())
     }
-}
-
-fn collect(directory: &Path, files: &mut Vec<PathBuf>) -> Result<()> {
-    let entries = fs::read_dir(directory).with_context(|| format!("cannot read {directory:?}"))?;
-    for entry in entries {
-        let path = entry.with_context(|| format!("cannot read {directory:?}"))?.path();
-        if path.is_dir() {
-            collect(&path, files)?;
-        } else {
-            files.push(path);
-        }
-    }
-    Ok(())
 }
 
 fn make_directory(path: &Path) -> Result<()> {

@@ -9,7 +9,7 @@ use crate::packages::{
     SYSTEMD, WINE,
 };
 use crate::preflight::Requirement;
-use crate::{apt, client, ebpf, fresh, host, kills, nextest, outages, prebuilt, vm, web};
+use crate::{apt, client, ebpf, fresh, host, kills, nextest, outages, prebuilt, upgrade, vm, web};
 
 /// Number of outages in the suite: ten rounds of 44. In total, the test kills the leader 200 times, pauses a master 100
 /// times, and injects every other kind of outage ten times.
@@ -26,7 +26,7 @@ pub enum Suite {
     Kills,
     /// Inject 440 outages into three masters
     Outages,
-    /// Install, upgrade and remove the Debian package under systemd, and reboot
+    /// Install, upgrade and remove the Debian package and the tar archive under systemd, and reboot
     Package,
     /// Test isolation on Debian's kernel with cgroup v2, in a virtual machine
     Vm,
@@ -34,6 +34,8 @@ pub enum Suite {
     DeliberateBugs,
     /// Operate a web shop with PostgreSQL on six machines, under load
     Shop,
+    /// Upgrade a running cluster from the previous release, and downgrade it
+    Upgrade,
     /// Test the cluster network with real programs, faults and attacks
     Network,
     /// Test the router with Pebble, grpcurl, HAProxy, nghttp and testssl.sh
@@ -114,6 +116,10 @@ impl Suite {
             Suite::Outages | Suite::Seeds | Suite::Shop | Suite::FalseAlarms => {
                 host::prepare_to_test(&[])
             }
+            Suite::Upgrade => {
+                host::prepare_to_test(&[])?;
+                upgrade::prepare()
+            }
             Suite::Vm => {
                 vm::prepare()?;
                 host::prepare_to_test(&[])
@@ -161,6 +167,7 @@ impl Suite {
                 outages::run(&outages::Options { count, ..Default::default() })
             }
             Suite::Seeds => nextest::run_with_random_seeds(filters),
+            Suite::Upgrade => upgrade::run(filters),
             Suite::Vm => vm::suite(filters),
             Suite::Ebpf => ebpf::check(),
             Suite::Client => client::test_windows(filters).and(client::check_macos()),
