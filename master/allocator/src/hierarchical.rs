@@ -85,6 +85,7 @@ pub struct HierarchicalAllocator {
     demands: Demands,
     /// Monotonic time of the next allocation pass; `Some` if and only if the work queue is not empty.
     due: Option<u64>,
+    /// Monotonic time of the last allocation pass during which a framework wanted offers.
     last_pass: Option<u64>,
     /// The first inconsistency that a caller caused, such as recovering resources that were not allocated.
     /// `check_invariants` reports it.

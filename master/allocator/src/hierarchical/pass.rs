@@ -51,8 +51,11 @@ impl HierarchicalAllocator {
         if self.due.is_none_or(|due| due > now.mono_ns) {
             return Vec::new();
         }
-        self.last_pass = Some(now.mono_ns);
         self.tree.refresh();
+        // A pass without clients must not delay the next pass, because a REVIVE often follows the end of a task.
+        if self.tree.is_live(ROOT) {
+            self.last_pass = Some(now.mono_ns);
+        }
         self.apply_quota_changes();
         let mut offers = Vec::with_capacity(self.work_queue.changed_count().min(OFFERS_MAX));
         let mut checks = 0;

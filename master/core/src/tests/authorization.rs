@@ -36,7 +36,7 @@ fn cluster() -> Cluster {
 /// Subscribes a framework as `principal`, and returns its stream and id.
 fn framework(cluster: &mut Cluster, principal: &str) -> (StreamId, v1::FrameworkId) {
     let stream = cluster.subscribe_as(Some(principal), framework_info(true));
-    let first = cluster.take_events(stream).remove(0);
+    let first = cluster.take_subscription_result(stream);
     (stream, first.subscribed.expect("SUBSCRIBED").framework_id)
 }
 
@@ -151,7 +151,7 @@ fn rejects_group_executor_with_unauthorized_user() {
         let mut cluster = cluster();
         let (_, agent) = cluster.agent("cpus:4;mem:1024;disk:100");
         let stream = cluster.subscribe_as(Some("ann"), framework(user));
-        let first = cluster.take_events(stream).remove(0);
+        let first = cluster.take_subscription_result(stream);
         let id = first.subscribed.expect("SUBSCRIBED").framework_id;
         cluster.advance(Duration::from_secs(1));
         let offer = cluster.take_offers(stream).remove(0);
@@ -418,7 +418,8 @@ fn volume_of_parent_role_needs_permission_for_that_role() {
         #[expect(deprecated, reason = "the field of frameworks with one role")]
         let info = v1::FrameworkInfo { role: Some("web/test".to_owned()), ..framework_info(true) };
         let stream = cluster.subscribe_as(Some(principal), info);
-        let id = cluster.take_events(stream).remove(0).subscribed.expect("SUBSCRIBED").framework_id;
+        let subscribed = cluster.take_subscription_result(stream).subscribed;
+        let id = subscribed.expect("SUBSCRIBED").framework_id;
         cluster.advance(Duration::from_secs(1));
         let offer = cluster.take_offers(stream).remove(0);
         assert!(offer.resources.iter().any(|resource| resource.disk.is_some()));

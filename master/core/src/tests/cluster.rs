@@ -325,7 +325,7 @@ impl Cluster {
     /// Subscribes and returns stream and id.
     pub(crate) fn framework(&mut self, info: v1::FrameworkInfo) -> (StreamId, v1::FrameworkId) {
         let stream = self.subscribe(info);
-        let first = self.take_events(stream).remove(0);
+        let first = self.take_subscription_result(stream);
         let id = first.subscribed.expect("SUBSCRIBED comes first").framework_id;
         (stream, id)
     }
@@ -440,6 +440,14 @@ impl Cluster {
 
     pub(crate) fn take_events(&mut self, stream: StreamId) -> Vec<Event> {
         self.events.remove(&stream).unwrap_or_default()
+    }
+
+    /// Takes the first event of a stream, which is SUBSCRIBED or ERROR. Of the later events, only offers remain.
+    pub(crate) fn take_subscription_result(&mut self, stream: StreamId) -> Event {
+        let events = self.events.entry(stream).or_default();
+        let first = events.remove(0);
+        events.retain(|event| event.offers.is_some());
+        first
     }
 
     pub(crate) fn take_messages(&mut self, link: LinkId) -> Vec<ToAgent> {

@@ -90,9 +90,7 @@ impl World {
     }
 
     fn scheduler(&mut self, role: &str) -> usize {
-        // `Cluster::framework` would drop the offers that follow SUBSCRIBED.
-        let stream = self.cluster.subscribe(in_role(role));
-        let id = self.cluster.events[&stream][0].subscribed.clone().unwrap().framework_id;
+        let (stream, id) = self.cluster.framework(in_role(role));
         self.schedulers.push(Scheduler {
             stream,
             id,

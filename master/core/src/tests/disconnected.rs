@@ -18,7 +18,7 @@ fn subscribe_and_disconnect(cluster: &mut Cluster, principal: &str) -> v1::Frame
 }
 
 fn disconnect(cluster: &mut Cluster, stream: StreamId) -> v1::FrameworkId {
-    let first = cluster.take_events(stream).remove(0);
+    let first = cluster.take_subscription_result(stream);
     let id = first.subscribed.expect("subscribed").framework_id;
     cluster.input(Input::StreamClosed { stream });
     cluster.advance(Duration::from_millis(1));

@@ -27,7 +27,7 @@ fn subscribe(
     info: v1::FrameworkInfo,
 ) -> Result<v1::FrameworkId, String> {
     let stream = cluster.subscribe_as(Some(principal), info);
-    let first = cluster.take_events(stream).remove(0);
+    let first = cluster.take_subscription_result(stream);
     match first.subscribed {
         Some(subscribed) => Ok(subscribed.framework_id),
         None => Err(first.error.expect("SUBSCRIBED or ERROR").message),

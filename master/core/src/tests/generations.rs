@@ -23,7 +23,7 @@ fn subscribe(
     let framework_info = cluster.master.frameworks.get(&id.value).unwrap().info().clone();
     let subscribe = call::Subscribe { framework_info, generation, ..Default::default() };
     let stream = cluster.subscribe_with(None, subscribe);
-    let first = cluster.take_events(stream).remove(0);
+    let first = cluster.take_subscription_result(stream);
     match first.subscribed {
         Some(subscribed) => Ok((stream, subscribed.generation.unwrap())),
         None => Err(first.error.unwrap().message),

@@ -20,7 +20,7 @@ fn subscribe(
     info: v1::FrameworkInfo,
 ) -> Result<v1::FrameworkId, String> {
     let stream = cluster.subscribe_as(principal, info);
-    let first = cluster.take_events(stream).remove(0);
+    let first = cluster.take_subscription_result(stream);
     match first.subscribed {
         Some(subscribed) => Ok(subscribed.framework_id),
         None => Err(first.error.expect("SUBSCRIBED or ERROR").message),
@@ -82,7 +82,7 @@ fn rejects_claimed_principal_that_differs_from_authenticated() {
 fn agents_receive_authenticated_principal() {
     let mut cluster = Cluster::new();
     let stream = cluster.subscribe_as(Some("ann"), framework_info(true));
-    let first = cluster.take_events(stream).remove(0);
+    let first = cluster.take_subscription_result(stream);
     let id = first.subscribed.expect("SUBSCRIBED").framework_id;
     let framework_info = v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) };
     let update = call::UpdateFramework { framework_info, ..Default::default() };

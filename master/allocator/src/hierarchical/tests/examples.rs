@@ -39,6 +39,17 @@ fn first_event_is_immediate_and_later_events_are_coalesced() {
 }
 
 #[test]
+fn pass_without_clients_does_not_delay_revive() {
+    let mut a = allocator();
+    a.add_framework(at_ms(100), &"A".into(), in_roles(&["r"]));
+    a.suppress(&"A".into(), &[]);
+    add_agent(&mut a, at_ms(100), "s1", cpus_mem(1, 64));
+    assert_eq!(allocate(&mut a, at_ms(100)), NONE);
+    a.revive(at_ms(101), &"A".into(), &[]);
+    assert_eq!(allocate(&mut a, at_ms(101)), ["A r s1 cpus:1; mem:64"]);
+}
+
+#[test]
 fn recovery_requeues_only_its_agent_and_offers_all_free_resources() {
     let mut a = allocator();
     a.add_framework(at_ms(0), &"A".into(), in_roles(&["r"]));
