@@ -26,13 +26,16 @@ const DEFAULT_PATH: &[u8] = b"/bin:/usr/bin";
 const PATH_MAX: usize = 4096;
 
 /// Size of the child's stack between vfork and exec. Only the pages that the child touches cost memory.
-const STACK_SIZE: usize = 16 * 1024;
+const STACK_SIZE: usize = 18 * 1024;
 
-#[repr(C, align(16))]
-struct Stack([u8; STACK_SIZE]);
+/// The stack grows down and the candidate path grows up from the middle of one page, so the child touches only that page.
+#[repr(C, align(4096))]
+struct ChildMemory {
+    stack: [u8; STACK_SIZE],
+    candidate: [u8; PATH_MAX],
+}
 
-static mut STACK: Stack = Stack([0; STACK_SIZE]);
-static mut CANDIDATE: [u8; PATH_MAX] = [0; PATH_MAX];
+static mut CHILD_MEMORY: ChildMemory = ChildMemory { stack: [0; STACK_SIZE], candidate: [0; PATH_MAX] };
 
 /// Arguments and result of the vfork child. Both processes share this memory.
 pub struct Command<'o> {
@@ -63,7 +66,7 @@ impl<'o> Command<'o> {
         // SAFETY: the child has its own stack and shares all other memory. This thread is suspended until the child
         // calls exec or exits, so the two never access the memory at the same time.
         let pid = unsafe {
-            let top = (&raw mut STACK).cast::<u8>().add(STACK_SIZE);
+            let top = (&raw mut CHILD_MEMORY.stack).cast::<u8>().add(STACK_SIZE);
             syscall::vfork(top, Self::child, shared.cast())
         };
         if pid < 0 {
@@ -141,7 +144,7 @@ unsafe fn execute(argv: *mut *const u8, environment: *const *const u8) -> i32 {
                 errno = ENAMETOOLONG;
                 continue;
             }
-            let candidate = (&raw mut CANDIDATE).cast::<u8>();
+            let candidate = (&raw mut CHILD_MEMORY.candidate).cast::<u8>();
             let mut end = candidate;
             for &byte in directory.iter().chain(b"/").chain(program).chain(b"\0") {
                 end.write_volatile(byte);

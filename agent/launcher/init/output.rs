@@ -116,11 +116,11 @@ impl Output {
             // SAFETY: there is one thread, and it has no other reference to the buffer.
             let buffer = unsafe { &mut *(&raw mut BUFFER) };
             let [kind, data @ ..] = buffer;
-            *kind = if file == 1 { KIND_STDOUT } else { KIND_STDERR };
             // SAFETY: the pointer and the length are those of `data`.
             match unsafe { syscall::read(*reader, data.as_mut_ptr(), data.len()) } {
                 EAGAIN => {}
                 length @ 1.. => {
+                    *kind = if file == 1 { KIND_STDOUT } else { KIND_STDERR };
                     let start = usize::from(!self.in_packets);
                     let dropped = syscall::write(file, buffer.get(start..=length as usize).unwrap_or_default());
                     self.has_lost_packet |= self.in_packets && dropped > 0;

@@ -81,7 +81,6 @@ impl ConfinementPlan {
     /// path again. The other directories to hide are covered with bind mounts from the same ramfs, which is cheaper
     /// than creating more file systems.
     fn hide_directories(&self) -> io::Result<()> {
-        let own_sandbox = copy_directory_mount(c".")?;
         let volumes = self.volumes.iter().map(|path| copy_directory_mount(path));
         let volumes = volumes.collect::<io::Result<Vec<_>>>()?;
         let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
@@ -94,9 +93,10 @@ impl ConfinementPlan {
         let covers = (0..).zip(&self.hidden).map(|(number, path)| self.make_cover(number, path));
         let covers = covers.collect::<io::Result<Vec<_>>>()?;
         forbid(&self.sandboxes, MountRestriction::Writing)?;
-        attach_mount(own_sandbox.as_fd(), &self.sandbox)?;
-        forbid(&self.sandbox, MountRestriction::Privileges)?;
+        // The working directory is still the covered sandbox. A detached copy would cost a temporary mount namespace.
+        mount(Some(c"."), self.sandbox.as_c_str(), NONE, MsFlags::MS_BIND | MsFlags::MS_REC, NONE)?;
         chdir(self.sandbox.as_c_str())?;
+        forbid(c".", MountRestriction::Privileges)?;
         for (path, cover) in self.hidden.iter().zip(&covers) {
             // Hide the path by bind-mounting a directory of the ramfs over it. The bind mount inherits the read-only
             // flag of the ramfs mount.

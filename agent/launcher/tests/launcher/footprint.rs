@@ -56,6 +56,19 @@ fn many_launches_leave_nothing_behind() {
 }
 
 #[test]
+fn init_touches_one_page_of_its_static_data() {
+    let fixture = Fixture::new();
+    let (pid, _output) = fixture.container("c", &["sleep", "1000"]).launch();
+    fixture.expect_started("c");
+    let mappings = fs::read_to_string(format!("/proc/{pid}/smaps")).expect("smaps");
+    fixture.client().kill("c").expect("kill");
+    fixture.next_event();
+    let (_, data) = mappings.split_once(" rw-p ").expect("a writable mapping");
+    let field = |name: &str| data.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
+    assert_eq!(field("Anonymous:"), field("KernelPageSize:"), "{mappings}");
+}
+
+#[test]
 fn init_is_tiny() {
     let fixture = Fixture::new();
     let count = 50;
