@@ -8,6 +8,7 @@ mod port;
 pub(crate) mod privileges;
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::io::{self, Read};
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
@@ -745,6 +746,7 @@ impl RecoveredAgent {
             },
             error = ports_enforcement_failure(&containers) => Err(error),
             never = serving => match never {},
+            never = release_memory_of_ebpf_loader(&containers) => match never {},
             never = sampling => match never {},
         };
         drop(follower);
@@ -786,6 +788,16 @@ async fn ports_enforcement_failure(containers: &Containerizer) -> AgentError {
         }
         _ => std::future::pending().await,
     }
+}
+
+/// Releases the pages that held the kernel's type information. The eBPF programs are still loading when the agent is
+/// ready.
+async fn release_memory_of_ebpf_loader(containers: &Containerizer) -> Infallible {
+    containers.feature_status(Feature::Ports).await;
+    if let Err(error) = mezzo_agent_sys::release_free_memory() {
+        tracing::warn!(%error, "could not make the allocator release free memory");
+    }
+    std::future::pending().await
 }
 
 /// Creates a directory and returns its absolute path.
