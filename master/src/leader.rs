@@ -564,7 +564,7 @@ impl<L: Log> Leader<L> {
         }
         // Send heartbeats and pings at once, ahead of messages that wait for a commit. The exception is a connection
         // whose first message (SUBSCRIBED or `Registered`) has not been sent yet, because that message must come first.
-        if self.first_message_sent.contains(&to) && outgoing.is_heartbeat() {
+        if outgoing.is_heartbeat() && self.first_message_sent.contains(&to) {
             return self.deliver(to, outgoing);
         }
         if let Some(outgoing) = self.outbox.push(to, after, outgoing) {

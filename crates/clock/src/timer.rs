@@ -13,7 +13,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 pub struct Timer(Option<Pin<Box<Sleep>>>);
 
 impl Timer {
-    /// Waits until `deadline`, or for ever if it is `None`. Cancel-safe.
+    /// Waits until `deadline`, or for ever without a deadline. Cancel-safe.
     pub async fn until(&mut self, deadline: Option<Instant>) {
         let Some(deadline) = deadline else { return pending().await };
         let sleep = self.0.get_or_insert_with(|| Box::pin(sleep_until(deadline)));

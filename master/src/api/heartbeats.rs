@@ -196,16 +196,16 @@ impl SilenceMonitor {
 
     /// Waits for as long as the agent may be silent, and returns that time.
     async fn overdue(&mut self) -> Duration {
-        let mut phases = self.phase.subscribe();
         loop {
-            let phase = *phases.borrow_and_update();
+            let phase = *self.phase.borrow();
             if let Phase::Running(interval) = phase {
                 let silence = interval + HEARTBEAT_GRACE;
                 self.timer.until(Some(Instant::now() + silence)).await;
                 return silence;
             }
             // The channel cannot close, because `self` is a sender.
-            phases.changed().await.ok();
+            let mut phases = self.phase.subscribe();
+            phases.wait_for(|current| *current != phase).await.ok();
         }
     }
 }
