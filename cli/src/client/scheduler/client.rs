@@ -267,9 +267,19 @@ impl RequestError {
     }
 }
 
+/// Returns whether an answer was valid JSON, but had other fields or values than this release knows.
+fn is_unknown_schema(cause: &Cause) -> bool {
+    cause.downcast_ref().is_some_and(serde_json::Error::is_data)
+}
+
 impl From<RequestError> for Failure {
     fn from(error: RequestError) -> Failure {
         match error {
+            RequestError::Lost { kind, address, cause } if is_unknown_schema(&cause) => {
+                let message = format!("could not read the answer of the {kind} at {address}");
+                Failure::from_error(message, &*cause)
+                    .hint("install the release of `mezzo` that `mezzo masters` shows")
+            }
             RequestError::Lost { kind, address, cause } => {
                 Failure::from_error(format!("could not talk to the {kind} at {address}"), &*cause)
                     .hint(format!(
@@ -297,5 +307,17 @@ impl From<RequestError> for Failure {
                 _ => Failure::new(message),
             },
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn truncated_answer_does_not_suggest_another_release() {
+        let cause = |text| Cause::from(serde_json::from_str::<Vec<u32>>(text).unwrap_err());
+        assert!(is_unknown_schema(&cause("[{}]")));
+        assert!(!is_unknown_schema(&cause("[1,")));
     }
 }
