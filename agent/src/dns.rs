@@ -72,6 +72,13 @@ impl AgentDns {
         };
         match host_sockets {
             Ok(HostSockets { address, udp, tcp }) => {
+                if let Some(previous) = previous.filter(|previous| *previous != address) {
+                    tracing::warn!(
+                        %previous,
+                        "another program has taken the agent's DNS address; restart the tasks on \
+                         the host's network, so that they can resolve the cluster's names again"
+                    );
+                }
                 if previous != Some(address)
                     && let Err(error) = fs::write(&file, format!("{address}\n"))
                 {
