@@ -4,6 +4,7 @@
 //! - `cluster`: masters, resources, frameworks and tasks.
 //! - `https`: the certificates of routes.
 //! - `problems`: broken networks and nearly full disks of agents.
+//! - `releases`: masters and agents that an upgrade has not reached.
 //! - `routers`: silent routers, and failed routes.
 //! - `schedulers`: apps and services.
 //! - `secrets`: the masters' key, and secrets that apps or services miss.
@@ -14,6 +15,7 @@ mod agents;
 mod cluster;
 mod https;
 mod problems;
+mod releases;
 mod routers;
 mod schedulers;
 mod secrets;
@@ -49,6 +51,7 @@ pub(crate) async fn status(global: &Global) -> Result<u8, Failure> {
     };
     let mut findings = vec![cluster::masters(&masters), cluster::storage(&metrics)];
     findings.extend(agents::findings(&agents, &conditions));
+    findings.extend(releases::finding(&masters, &agents));
     findings.extend([
         cluster::resources(&agents, &conditions),
         cluster::frameworks(&frameworks),

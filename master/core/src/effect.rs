@@ -142,6 +142,8 @@ pub enum ViewChange {
     Agent {
         info: v1::AgentInfo,
         version: String,
+        /// The agent's release of Mezzo; empty if unknown.
+        release: String,
         state: AgentState,
         /// Time at which the agent entered `state`.
         since_unix_ns: i64,

@@ -73,6 +73,7 @@ impl Load {
 pub(super) struct AgentFacts {
     pub(super) info: v1::AgentInfo,
     pub(super) version: String,
+    pub(super) release: String,
     pub(super) state: AgentState,
     pub(super) since_unix_ns: i64,
     pub(super) registered_unix_ns: i64,
@@ -123,6 +124,7 @@ impl AgentFacts {
             active: self.active(),
             deactivated: Some(self.deactivated),
             version: self.version.clone(),
+            release: (!self.release.is_empty()).then(|| self.release.clone()),
             pid: Some(self.pid()),
             registered_time: Some(time(self.registered_unix_ns)),
             reregistered_time: self.reregistered_unix_ns().map(time),

@@ -193,6 +193,7 @@ impl State {
             ViewChange::Agent {
                 info,
                 version,
+                release,
                 state,
                 since_unix_ns,
                 registered_unix_ns,
@@ -204,6 +205,7 @@ impl State {
             } => self.put_agent(AgentFacts {
                 info,
                 version,
+                release,
                 state,
                 since_unix_ns,
                 registered_unix_ns,

@@ -57,6 +57,7 @@ fn agent(id: &str, state: AgentState) -> ViewChange {
             ..v1::AgentInfo::default()
         },
         version: "1.11.0".to_owned(),
+        release: "0.2.0".to_owned(),
         state,
         since_unix_ns: 2 * SECOND,
         registered_unix_ns: 2 * SECOND,

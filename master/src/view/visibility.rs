@@ -124,6 +124,7 @@ impl Viewer {
             facts: Arc::new(AgentFacts {
                 info,
                 version: facts.version.clone(),
+                release: facts.release.clone(),
                 total: self.0.visible_resources(&facts.total),
                 drain: facts.drain,
                 condition: facts.condition.clone(),

@@ -17,13 +17,23 @@ fn upgrade_restarts_no_task_and_brings_routers_secrets_and_the_network() -> Resu
     Fixture::with_workloads(|fixture| {
         fixture.install_on_masters(Release::Current)?;
         Release::Current.wait_for_format(fixture.machines.operator())?;
+        wait_for_release_warning(fixture, true)?;
         fixture.install_on_agents(Release::Current)?;
+        wait_for_release_warning(fixture, false)?;
 
         add_routers(fixture)?;
         run(fixture.machines.operator(), "cluster network enable")?;
         serve_secret_over_https(fixture)?;
         fetch_secret_over_cluster_network(fixture)?;
         fixture.check()
+    })
+}
+
+fn wait_for_release_warning(fixture: &Fixture, is_expected: bool) -> Result<()> {
+    retry("the status to reflect the agents' release", || {
+        let status = run(fixture.machines.operator(), "status")?;
+        ensure!(status.contains("finish the upgrade") == is_expected, "{status}");
+        Ok(())
     })
 }
 

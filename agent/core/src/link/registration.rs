@@ -55,6 +55,7 @@ impl Core {
             listing::build_lists(&entries);
         let register = Register {
             version: self.config.version.clone(),
+            release: env!("CARGO_PKG_VERSION").to_owned(),
             ip: self.config.ip.clone(),
             total_resources: self.operations.total_if_changed(),
             tasks,

@@ -38,7 +38,10 @@ pub(crate) struct AgentRow {
     problems: Vec<Problem>,
     /// Time at which the state was entered, if the master reports it. For a suspect agent, the time of its last answer.
     since: Option<f64>,
+    /// The version of Mesos' API.
     version: Option<String>,
+    /// The release of Mezzo; null if unknown.
+    release: Option<String>,
     registered: Option<f64>,
     cpus: f64,
     cpus_allocated: f64,
@@ -86,6 +89,7 @@ impl AgentRow {
             state,
             since,
             version: Some(agent.version.clone()).filter(|version| !version.is_empty()),
+            release: agent.release.clone(),
             registered,
             cpus: quantity::scalar(total, "cpus"),
             cpus_allocated: quantity::scalar(allocated, "cpus"),
@@ -119,6 +123,7 @@ impl AgentRow {
             problems: Vec::new(),
             since: None,
             version: None,
+            release: None,
             registered: None,
             cpus: quantity::scalar(&info.resources, "cpus"),
             cpus_allocated: 0.0,
@@ -243,8 +248,10 @@ pub(crate) fn seconds(time: TimeInfo) -> f64 {
 }
 
 impl Row for AgentRow {
-    const HEADINGS: &'static [&'static str] =
-        &["AGENT", "HOST", "STATE", "SINCE", "CPUS", "MEM", "DISK", "PORTS", "LENT", "PROBLEMS"];
+    const HEADINGS: &'static [&'static str] = &[
+        "AGENT", "HOST", "STATE", "SINCE", "CPUS", "MEM", "DISK", "PORTS", "RELEASE", "LENT",
+        "PROBLEMS",
+    ];
     const OPTIONAL_HEADINGS: &'static [&'static str] = &["LENT", "PROBLEMS"];
 
     fn cells(&self) -> Vec<String> {
@@ -257,6 +264,7 @@ impl Row for AgentRow {
             format!("{} MB", usage(self.mem_mb_allocated, self.mem_mb)),
             format!("{} MB", usage(self.disk_mb_allocated, self.disk_mb)),
             self.ports.clone(),
+            self.release.as_deref().unwrap_or("-").to_owned(),
             self.lent().unwrap_or_default(),
             self.problem_summaries().join("; "),
         ]

@@ -127,6 +127,7 @@ impl Master {
         self.output.view(ViewChange::Agent {
             info,
             version: String::new(),
+            release: String::new(),
             state: AgentState::Gone,
             since_unix_ns,
             registered_unix_ns: since_unix_ns,

@@ -236,6 +236,7 @@ impl Master {
             self.agents.add_secret_resolver(agent.id.clone());
         }
         agent.version = register.version.clone();
+        agent.release = register.release.clone();
         agent.boot_id = register.boot_id.clone();
         agent.ip = register.ip.clone();
         agent.supports_preemption = register.supports_preemption;

@@ -319,6 +319,7 @@ impl Agents {
         Some(ViewChange::Agent {
             info: agent.info.clone(),
             version: agent.version.clone(),
+            release: agent.release.clone(),
             state,
             since_unix_ns,
             registered_unix_ns: agent.registered_unix_ns,

@@ -126,7 +126,8 @@ pub(crate) fn registration(
     check_attribute_sizes(attributes)
         .map_err(|error| too_large!("{error}; shorten the agent's --attributes"))?;
     let info = info.map_or(0, Message::encoded_len);
-    let bytes = info + register.version.len() + register.boot_id.len() + register.ip.len();
+    let texts = [&register.version, &register.release, &register.boot_id, &register.ip];
+    let bytes = info + texts.into_iter().map(String::len).sum::<usize>();
     if bytes <= AGENT_INFO_BYTES_MAX {
         return Ok(());
     }

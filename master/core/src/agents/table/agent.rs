@@ -29,6 +29,7 @@ pub(crate) struct Agent {
     /// Number of bytes that this record counts against the memory budget of the agent's principal.
     pub(super) bytes: usize,
     pub(in crate::agents) version: String,
+    pub(in crate::agents) release: String,
     pub(in crate::agents) boot_id: String,
     /// Total resources, assuming that all pending operations succeed.
     pub(in crate::agents) total: Resources,
@@ -115,6 +116,7 @@ impl Agent {
             bytes: size::of_agent(&info, total_resources),
             info,
             version: String::new(),
+            release: String::new(),
             boot_id: String::new(),
             confirmed_total: total.clone(),
             total,
@@ -246,6 +248,7 @@ impl Agent {
     pub(super) fn drop_details(&mut self) {
         self.info = identifying_info(&self.info);
         self.version = String::new();
+        self.release = String::new();
         self.total = Resources::default();
         self.confirmed_total = Resources::default();
         self.excess = Resources::default();
