@@ -18,7 +18,9 @@ fn processor_time_agrees_with_the_controller() {
     for attempt in 0..ATTEMPTS {
         let task = fixture.unrestricted_task(&accounting, &format!("task{attempt}"));
         let stolen_before_ns = stolen_ns();
-        task.python("import time\nwhile time.process_time() < 0.3: pass\n");
+        // Under emulation, the two times differ by up to 4 % while Python starts, so the loop must be much longer.
+        let seconds = 0.3 * f64::from(time_scale().pow(2));
+        task.python(&format!("import time\nwhile time.process_time() < {seconds}: pass\n"));
         // Poll until the CPU time stops changing. eBPF counts a process's last time slice only when the process leaves
         // the CPU, which can be after its parent has seen the exit.
         let ratio = eventually("the last slice to count", || {
