@@ -82,7 +82,11 @@ fn logging_options_limit_the_output_even_after_an_agent_restart() -> anyhow::Res
     fixture
         .cluster
         .wait("the second rotation", |_| read("stdout.1").filter(|data| data.starts_with(b"2")))?;
-    assert_eq!((read("stdout.2"), read("stderr")), (None, Some(Vec::new())));
+    // A rotation removes the oldest file last.
+    fixture
+        .cluster
+        .wait("the removal of stdout.2", |_| read("stdout.2").is_none().then_some(()))?;
+    assert_eq!(read("stderr"), Some(Vec::new()));
     Ok(())
 }
 
