@@ -20,6 +20,7 @@ fn every_command_works_under_wine() {
     let laptop = &mut Laptop::boot(cluster.machine().unwrap());
     log_in(laptop, &cluster);
     run_tasks(laptop);
+    use_secret(laptop);
     copy_files(laptop);
     forward_port(laptop);
     serve_web_interface(laptop);
@@ -64,6 +65,11 @@ fn run_tasks(laptop: &mut Laptop) {
     assert_eq!(laptop.pipe(b"exit 7", "exec -i box -- sh").status.code(), Some(7));
     laptop.run("run --detach -i --name shell -- sh");
     assert_eq!(laptop.pipe(b"exit 4\n", "attach -i shell").status.code(), Some(4));
+}
+
+fn use_secret(laptop: &mut Laptop) {
+    succeeded(&laptop.pipe(b"sesame", "secret set password"));
+    assert_eq!(laptop.run("run --secret WORD=password -- printenv WORD"), "sesame\n");
 }
 
 fn copy_files(laptop: &mut Laptop) {
@@ -113,6 +119,8 @@ fn serve_web_interface(laptop: &mut Laptop) {
 
 fn deploy_apps(laptop: &mut Laptop) {
     laptop.assert_prints("app create web --mem 32 --wait -- sleep 600", "/shop/web");
+    laptop.run("app create site --instances 0 --route web.test --wait -- true");
+    laptop.assert_prints("routes", "web.test");
     // Editors on Windows may write a byte order mark and CRLF.
     let definition = "\u{feff}id: web\r\ncmd: sleep 700\r\ncpus: 0.1\r\nmem: 32\r\n";
     fs::write(laptop.path("web.yaml"), definition).unwrap();
