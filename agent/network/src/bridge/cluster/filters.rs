@@ -240,5 +240,5 @@ fn template(settings: &ClusterSettings, gateway: Gateway, subnet: Ipv4Net) -> St
         .replace("$subnet", &subnet.to_string())
         .replace("$tunnel", &gateway.tunnel_name())
         .replace("$port", &tunnel.port.to_string())
-        .replace("$source_ports", &format!("{}-{}", SOURCE_PORTS.start, SOURCE_PORTS.end - 1))
+        .replace("$source_ports", &format!("{}-{}", SOURCE_PORTS.start(), SOURCE_PORTS.end()))
 }

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
-use std::ops::Range;
+use std::ops::RangeInclusive;
 use std::{fs, io};
 
 use ipnet::Ipv4Net;
@@ -24,9 +24,12 @@ use crate::links::{Links, Route, route_message};
 use crate::netlink::optional;
 use crate::{ClusterSettings, NetworkError, TunnelSettings, sysctl};
 
-/// Source ports of the outer packets. Neither the bridge network's NAT nor an unprivileged process can use them, which
-/// protects a machine even from a peer that lacks the tunnel's rules. Providers often filter lower ports.
-pub(super) const SOURCE_PORTS: Range<u16> = 700..1000;
+/// Source ports of the outer packets. Neither the bridge network's NAT nor an unprivileged process
+/// can use them, which protects a machine even from a peer that lacks the tunnel's rules. Providers
+/// often filter lower ports.
+///
+/// Linux 7.3 also sends from the last port of a link's range, whereas Linux 6.1 does not.
+pub(super) const SOURCE_PORTS: RangeInclusive<u16> = 700..=1000;
 
 pub(in crate::bridge) struct Tunnel {
     gateway: Gateway,
@@ -189,7 +192,7 @@ fn vxlan_options(links: &mut Links, tunnel: &TunnelSettings) -> io::Result<Vec<I
     let mut options = vec![
         InfoVxlan::Id(network_id(tunnel.subnet)),
         InfoVxlan::Port(tunnel.port),
-        InfoVxlan::PortRange((SOURCE_PORTS.start, SOURCE_PORTS.end)),
+        InfoVxlan::PortRange((*SOURCE_PORTS.start(), *SOURCE_PORTS.end())),
         InfoVxlan::Learning(false),
     ];
     // Peers accept only this source address. Behind NAT, the machine does not have the address itself.

@@ -85,6 +85,26 @@ fn tunnel_accepts_only_peers_and_addresses_of_cluster() {
     }
 }
 
+/// A peer may have a kernel that uses more source ports than this machine's kernel.
+#[test]
+fn tunnel_accepts_both_ends_of_its_source_ports() {
+    let machine = Machine::new();
+    let remote = machine.remote();
+    let near = machine.agent(Config::default());
+    near.assign(settings(0, |_| {}));
+    let receiver = near.attach("receiver", member("a", &[], &[]));
+    let server = receiver.udp(receiver.ip(), 80);
+    let packet = forged_packet("10.192.4.9", &receiver);
+
+    for (port, is_accepted) in [(699, false), (700, true), (1000, true), (1001, false)] {
+        remote.udp(ip("192.0.2.2"), port).send_to(&packet, ("192.0.2.1", PORT)).unwrap();
+        if is_accepted {
+            assert_eq!(receive(&server), "forged", "port {port}");
+        }
+        assert_silent(&server);
+    }
+}
+
 #[test]
 fn outsider_reaches_no_container_and_tunnel_reaches_no_host_service() {
     let machine = Machine::new();

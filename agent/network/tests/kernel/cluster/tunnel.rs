@@ -1,6 +1,7 @@
 //! Routing between machines, and changes of the settings.
 
 use std::io::ErrorKind;
+use std::net::UdpSocket;
 use std::time::Duration;
 
 use mezzo_agent_network::Protocol::{Tcp, Udp};
@@ -33,6 +34,25 @@ fn clients_on_all_networks_reach_other_machine_and_are_refused_without_backend()
     }
     let routes = Vec::from_iter(host_routes().unwrap().iter().map(ToString::to_string));
     assert_eq!(routes, ["10.208.0.0/20", "127.0.0.0/8", "192.0.2.0/24"]);
+}
+
+/// The kernel derives the outer source port from the flow, so one flow tests one port of 301.
+#[test]
+fn tunnel_carries_thousands_of_flows() {
+    let machine = Machine::new();
+    let Pair { near, far, .. } = Pair::start(&machine, Config::default());
+    let client = near.attach("client", member("a", &[], &[]));
+    let server = far.attach("server", member("a", &[], &[]));
+    let receiver = server.udp(server.ip(), 80);
+
+    client.run(|| {
+        for port in 10_000..15_000 {
+            let sender = UdpSocket::bind((client.ip(), port)).unwrap();
+            sender.send_to(b"flow", (server.ip(), 80)).unwrap();
+            let received = receiver.recv(&mut []);
+            assert!(received.is_ok(), "the flow from port {port} was lost: {received:?}");
+        }
+    });
 }
 
 #[test]
