@@ -38,6 +38,11 @@ pub struct Instance {
     pub goal: Goal,
     pub task: Task,
     pub(crate) volume_state: VolumeState,
+    /// Among an app's instances with volumes, a higher number stops later and resumes earlier. A
+    /// new instance has 0.
+    pub(crate) precedence: u64,
+    /// True if the previous task has crashed with a version that is known to work. Not stored.
+    pub(crate) follows_failure: bool,
     /// True if the task was found running, so that its configuration is unknown, and `app` is only a guess.
     pub(crate) is_foreign: bool,
     /// The resources with which a foreign task was found, without its volumes.
@@ -298,6 +303,7 @@ impl Instance {
             goal: self.goal,
             task: self.task.clone(),
             volume_state: self.volume_state,
+            precedence: self.precedence,
             has_surplus: self.has_surplus,
             is_foreign: self.is_foreign,
             found_size: self.found_size,
@@ -320,6 +326,8 @@ pub(crate) struct InstanceRecord {
     goal: Goal,
     task: Task,
     volume_state: VolumeState,
+    #[serde(default)]
+    precedence: u64,
     #[serde(default)]
     has_surplus: bool,
     #[serde(default)]
@@ -356,6 +364,8 @@ impl InstanceRecord {
             goal: self.goal,
             task: self.task,
             volume_state: self.volume_state,
+            precedence: self.precedence,
+            follows_failure: false,
             confirmed: false,
             evacuating: false,
             suspicion: None,

@@ -23,6 +23,9 @@ pub(crate) struct Kept {
     pub agent: AgentProfile,
     pub disks: Vec<OwnedVolume>,
     pub volume_state: VolumeState,
+    /// See [`Instance::precedence`].
+    #[serde(default)]
+    pub precedence: u64,
     /// Number of the instance's last task.
     pub incarnation: u64,
 }
@@ -36,6 +39,7 @@ impl Kept {
             agent: AgentProfile::clone(&instance.agent),
             disks: instance.disks.clone(),
             volume_state: instance.volume_state,
+            precedence: instance.precedence,
             incarnation: instance.task.incarnation,
         }
     }
@@ -61,13 +65,16 @@ impl Kept {
             task: Task {
                 incarnation: self.incarnation,
                 state: TaskState::TaskKilled,
+                stopping: true,
                 ..Task::default()
             },
             volume_state: self.volume_state,
+            precedence: self.precedence,
             is_foreign: false,
             found_size: None,
             has_surplus: false,
             has_room_for: None,
+            follows_failure: false,
             confirmed: true,
             evacuating: false,
             suspicion: None,
@@ -104,13 +111,6 @@ impl KeptVolumes {
     /// Returns the reservations of the app `id`, or of the apps in the group `id`.
     pub fn within(&self, id: &PathId) -> impl Iterator<Item = &Kept> + use<'_> {
         within(&self.by_app, id).flat_map(BTreeMap::values)
-    }
-
-    /// Returns the reservations that `app` can use, by index.
-    pub fn fitting(&self, app: &App) -> Vec<&Kept> {
-        let mut fitting = Vec::from_iter(self.of_app(&app.id).filter(|kept| kept.fits(app)));
-        fitting.sort_by_key(|kept| kept.index);
-        fitting
     }
 
     pub fn remove(&mut self, id: &InstanceId, store: &mut Store) -> Option<Kept> {

@@ -18,6 +18,7 @@ mod report;
 mod resize;
 mod rollout;
 mod runs;
+mod scale_order;
 mod scaling;
 mod silence;
 mod slots;
@@ -43,6 +44,8 @@ use rebalance::Rebalance;
 pub(crate) use report::counted;
 use rollout::Capacity;
 use runs::Runs;
+use scale_order::StopOrder;
+pub(crate) use scale_order::volumes_to_reclaim;
 use scaling::Scaling;
 use target::{Kind, Mark, Target};
 
@@ -221,6 +224,10 @@ impl Workload {
         if self.record.removed {
             return;
         }
+
+        // A later app with fewer instances must get the volumes that ran last.
+        scale_order::put_first(&mut self.instances, &[], cx);
+
         self.record = Workload::new(self.app()).record;
         self.stable = None;
         self.awaited_writer = None;
@@ -238,6 +245,31 @@ impl Workload {
         for id in self.instances.ids(is_doomed) {
             self.instances.edit(&id, cx, |instance| instance.goal = Goal::Kept);
         }
+    }
+
+    fn stop_order(&self) -> StopOrder {
+        StopOrder::new(&self.instances, self.stable.as_deref())
+    }
+
+    /// Returns the instances with volumes that stop if the app is scaled to `count`.
+    pub fn stopped_by_scaling(&self, count: u32) -> Vec<&Instance> {
+        if self.kind() != Kind::Resident {
+            return Vec::new();
+        }
+        let slots = self.stop_order().surplus_slots(&self.instances, count);
+        let instances = slots.into_iter().flat_map(|key| self.instances.slot(key));
+        instances.filter(|instance| instance.goal == Goal::Running).collect()
+    }
+
+    /// Returns the stopped instances that start again if the app is scaled to `count`.
+    pub fn resumed_by_scaling(&self, count: u32) -> Vec<&Instance> {
+        let missing = count.saturating_sub(self.instances.count(Mark::Member));
+        scale_order::instances_to_resume(&self.instances, missing)
+    }
+
+    /// Returns the instances of a removed app whose volumes are kept once their tasks have ended.
+    pub fn keeping(&self) -> Vec<&Instance> {
+        self.instances.keeping()
     }
 
     pub fn is_removed(&self) -> bool {
@@ -293,7 +325,8 @@ impl Workload {
             if self.must_stop_first(cx) {
                 capacity.min_healthy = 0;
             }
-            rollout::converge(&mut self.instances, capacity, cx);
+            let order = self.stop_order();
+            rollout::converge(&mut self.instances, capacity, order, cx);
         }
         self.awaited_writer = self.find_awaited_writer(cx);
         self.update_stable(cx);

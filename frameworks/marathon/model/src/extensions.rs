@@ -77,6 +77,15 @@ impl Extensions {
         self.pre_stop.as_ref()?.command.as_deref()
     }
 
+    /// Returns whether all settings for an automatic rollback are set. `mezzo app` always sets
+    /// them, whereas `/v2` adds no setting.
+    pub fn has_rollback_defaults(&self) -> bool {
+        self.progress_deadline.is_some()
+            && self.max_failures.is_some()
+            && self.on_failure.is_some()
+            && self.min_healthy_time.is_some()
+    }
+
     /// Fills in the settings with which a broken version is rolled back. The times are Nomad's defaults, adjusted so
     /// that the deadline can be met.
     pub(crate) fn default_to_rollback(&mut self) {

@@ -3,7 +3,8 @@
 use mezzo_marathon_model::{App, PluginVolume};
 
 use super::Scheduler;
-use crate::Plan;
+use crate::workload::{counted, volumes_to_reclaim};
+use crate::{Instance, Plan};
 
 impl Scheduler {
     /// Returns one sentence for each effect. The sentences name only the apps and groups of `plan`.
@@ -75,10 +76,7 @@ impl Scheduler {
                 ));
             }
         }
-        let added = app.instances.saturating_sub(old.map_or(0, |old| old.instances));
-        for kept in self.cx.kept.fitting(app).into_iter().take(added as usize) {
-            effects.push(format!("{id} gets its kept volumes on {} back", kept.agent.hostname));
-        }
+        effects.extend(self.effects_of_scaling(old, app));
         if old.is_none() && self.cx.kept.of_app(id).any(|kept| !kept.fits(app)) {
             effects.push(format!(
                 "{id} does not get its kept volumes, because they have another role or other names"
@@ -88,6 +86,45 @@ impl Scheduler {
             for (name, size_mb) in self.larger_volumes(app) {
                 effects.push(format!("the volume {name} of {id} keeps its size of {size_mb} MiB"));
             }
+        }
+        effects
+    }
+
+    /// Names the volumes that a new number of instances takes out of use, or back into use.
+    fn effects_of_scaling(&self, old: Option<&App>, app: &App) -> Vec<String> {
+        let id = &app.id;
+        let old_count = old.map_or(0, |old| old.instances);
+        let mut effects = Vec::new();
+        if app.instances == old_count {
+            return effects;
+        }
+
+        let mut added = app.instances.saturating_sub(old_count);
+        let mut keeping = Vec::new();
+        if let Some(workload) = self.workloads.get(id) {
+            for Instance { index, agent, .. } in workload.stopped_by_scaling(app.instances) {
+                let host = &agent.hostname;
+                effects
+                    .push(format!("{id} stops instance {index}, and keeps its volumes on {host}"));
+            }
+            for Instance { index, agent, .. } in workload.resumed_by_scaling(app.instances) {
+                let host = &agent.hostname;
+                effects.push(format!("{id} starts instance {index} with its volumes on {host}"));
+                added = added.saturating_sub(1);
+            }
+            keeping = workload.keeping();
+        }
+
+        for kept in volumes_to_reclaim(app, &self.cx.kept, &keeping, added) {
+            let host = &kept.agent.hostname;
+            effects.push(format!(
+                "{id} gets its kept volumes on {host} back, for instance {}",
+                kept.index
+            ));
+            added -= 1;
+        }
+        if old.is_some() && app.is_resident() && added > 0 && keeping.is_empty() {
+            effects.push(format!("{id} starts {} with empty volumes", counted(added, "instance")));
         }
         effects
     }

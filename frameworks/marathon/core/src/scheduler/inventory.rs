@@ -144,6 +144,7 @@ impl Scheduler {
                     agent: agent.clone(),
                     disks: Vec::new(),
                     volume_state: VolumeState::Used,
+                    precedence: 0,
                     incarnation: 0,
                 });
                 kept.disks.push(disk);

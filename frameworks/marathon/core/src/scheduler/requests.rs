@@ -1,6 +1,6 @@
 //! Changes and commands of users.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use mezzo_marathon_model::{App, Invalid, PathId};
@@ -200,11 +200,15 @@ impl Scheduler {
         for transition in plan.apps.values() {
             announce_health_checks(transition, cx);
         }
+        let mut victims_by_app = BTreeMap::<_, Vec<_>>::new();
         for id in &plan.victims {
-            let Some(app) = catalog.app(&id.app) else { continue };
+            victims_by_app.entry(&id.app).or_default().push(id);
+        }
+        for (id, victims) in victims_by_app {
+            let Some(app) = catalog.app(id) else { continue };
             let workload = workloads.get_or_create(app);
             workload.set_target(app, None, cx);
-            workload.retire(id, cx);
+            workload.retire(&victims, cx);
         }
         if let Some(deployment) = deployments.start(&plan, cx) {
             workloads.begin_step(deployment, catalog, cx);

@@ -100,7 +100,8 @@ impl Workload {
                 container.task.state = TaskState::TaskFinished;
             }
         }
-        cx.kept.remove(id, &mut cx.store);
+        let kept = cx.kept.remove(id, &mut cx.store).map(|kept| kept.precedence);
+        let precedence = self.instance(id).map(|instance| instance.precedence).or(kept);
         let stored = self.instance(id).map(|instance| instance.index);
         let reservation = Kept {
             instance: id.clone(),
@@ -109,6 +110,7 @@ impl Workload {
             agent,
             disks,
             volume_state: VolumeState::Used,
+            precedence: precedence.unwrap_or(0),
             incarnation,
         };
         let stopped = reservation.into_instance(&app);

@@ -94,7 +94,8 @@ impl Instances {
         let is_staging = (old.phase(), new.phase()) == (Phase::Staging, Phase::Staging)
             && old.task.live_containers().count() == new.task.live_containers().count();
         let settings = |instance: &Instance| {
-            (instance.goal, instance.app.version, instance.has_surplus, instance.is_spare)
+            let Instance { goal, app, has_surplus, is_spare, precedence, .. } = instance;
+            (*goal, app.version, *has_surplus, *is_spare, *precedence)
         };
         if settings(old) != settings(&new) || (old.task != new.task && !is_staging) {
             cx.changed_instances.insert(id.clone());

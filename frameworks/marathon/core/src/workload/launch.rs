@@ -11,6 +11,7 @@ use mezzo_types::{AgentId, NetworkMode, Now};
 use super::Workload;
 use super::external_volumes::check_external_volumes;
 use super::problems::restart_obstacle;
+use super::scale_order::prepare_new_volume;
 use super::slots::SlotKey;
 use super::target::{Kind, Mark};
 use crate::context::Context;
@@ -334,6 +335,10 @@ impl Workload {
         offer: &mut Offer,
         cx: &mut Context,
     ) {
+        if attempt.app.is_resident() && self.instances.get(&id).is_none() {
+            prepare_new_volume(&mut self.instances, (run, index), cx);
+        }
+
         let previous = self.instances.get(&id);
         let incarnation = previous.map_or(1, |previous| previous.task.incarnation + 1);
         let agent = offer.agent().clone();
@@ -361,6 +366,9 @@ impl Workload {
             is_foreign: false,
             found_size: None,
             disks: offer.disks(&allocation),
+            precedence: previous.map_or(0, |previous| previous.precedence),
+            follows_failure: previous
+                .is_some_and(|previous| self.stop_order().has_crashed(previous)),
             id,
             index,
             run,

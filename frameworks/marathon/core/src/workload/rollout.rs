@@ -1,19 +1,16 @@
 //! Scaling and rolling updates. The decisions depend only on the current instances, so a rollback, a forced update and
 //! a failover need no rules of their own.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap};
 use std::sync::Arc;
 
-use mezzo_marathon_model::{App, KillSelection};
-use mezzo_toolkit::{Constraint, Operator, Placement};
+use mezzo_marathon_model::App;
 
 use super::instances::Instances;
 use super::problems::restart_obstacle;
+use super::scale_order::{StopOrder, instances_to_resume, put_first, volumes_to_reclaim};
 use super::slots::{Counts, SlotKey, Slots};
 use super::target::{Kind, Mark};
 use crate::context::Context;
-use crate::instance::Phase;
 use crate::{Goal, Instance};
 
 /// The numbers of instances that an app's upgrade strategy allows.
@@ -91,23 +88,26 @@ impl Capacity {
 }
 
 /// Resumes suspended instances, and stops the instances that the app can do without.
-pub(super) fn converge(instances: &mut Instances, capacity: Capacity, cx: &mut Context) {
-    let resumed =
-        instances.marked(Mark::Suspended).take(capacity.missing_slots(instances) as usize);
-    let resumed = resumed
-        .flat_map(|key| instances.slot(key))
-        .filter(|instance| instance.goal == Goal::Stopped);
-    for id in Vec::from_iter(resumed.map(|instance| instance.id.clone())) {
-        instances.edit(&id, cx, |instance| instance.goal = Goal::Running);
-    }
+pub(super) fn converge(
+    instances: &mut Instances,
+    capacity: Capacity,
+    order: StopOrder,
+    cx: &mut Context,
+) {
+    resume_stopped_instances(instances, capacity, cx);
     if instances.target().kind == Kind::Resident && capacity.missing_slots(instances) > 0 {
         reclaim_kept_volumes(instances, capacity, cx);
     }
+
     // An instance that is stored as healthy may have failed since.
     if instances.counts().unconfirmed > 0 && capacity.desired > 0 {
         return;
     }
-    for key in surplus_slots(instances, capacity.desired) {
+    let surplus = order.surplus_slots(instances, capacity.desired);
+    if !surplus.is_empty() {
+        put_first(instances, &surplus, cx);
+    }
+    for key in surplus {
         retire(instances, key, cx);
     }
     if instances.target().count == 0 {
@@ -115,16 +115,33 @@ pub(super) fn converge(instances: &mut Instances, capacity: Capacity, cx: &mut C
             instances.stop(&id, Goal::Stopped, cx);
         }
     }
+
     while let Some(id) = next_to_stop(instances, capacity, cx).map(|instance| instance.id.clone()) {
         instances.stop(&id, Goal::Running, cx);
+    }
+}
+
+fn resume_stopped_instances(instances: &mut Instances, capacity: Capacity, cx: &mut Context) {
+    let resumed = instances_to_resume(instances, capacity.missing_slots(instances));
+    let resumed = Vec::from_iter(resumed.iter().map(|instance| instance.id.clone()));
+    if resumed.is_empty() {
+        return;
+    }
+
+    // Release 0.2 stores no order, so a stopped instance can be ahead of a running instance.
+    put_first(instances, &[], cx);
+    for id in resumed {
+        instances.edit(&id, cx, |instance| instance.goal = Goal::Running);
     }
 }
 
 /// Fills the missing slots with the volumes that an earlier app with the same id has left.
 fn reclaim_kept_volumes(instances: &mut Instances, capacity: Capacity, cx: &mut Context) {
     let app = instances.target().app.clone();
-    let fitting = cx.kept.fitting(&app).into_iter().map(|kept| kept.instance.clone());
-    for id in Vec::from_iter(fitting.take(capacity.missing_slots(instances) as usize)) {
+    let count = capacity.missing_slots(instances);
+    let reclaimed = volumes_to_reclaim(&app, &cx.kept, &instances.keeping(), count);
+
+    for id in Vec::from_iter(reclaimed.iter().map(|kept| kept.instance.clone())) {
         let Some(kept) = cx.kept.remove(&id, &mut cx.store) else { continue };
         let mut instance = kept.into_instance(&app);
         if instances.slot((None, instance.index)).iter().any(|other| other.goal == Goal::Running) {
@@ -164,66 +181,4 @@ fn next_to_stop<'a>(slots: &'a Slots, capacity: Capacity, cx: &Context) -> Optio
         (Mark::Replaceable, can_stop_ready),
     ];
     order.into_iter().filter(|(_, is_allowed)| *is_allowed).find_map(|(mark, _)| first(mark))
-}
-
-/// Chooses the slots for scaling down: by health, then by the balance of `GROUP_BY`, then by `killSelection`. An
-/// autoscaled app also keeps the balance of its agents.
-fn surplus_slots(slots: &Slots, desired: u32) -> Vec<SlotKey> {
-    let surplus = slots.count(Mark::Member).saturating_sub(desired) as usize;
-    if surplus == 0 {
-        return Vec::new();
-    }
-    let app = &slots.target().app;
-    let best = |key| slots.slot(key).iter().max_by_key(|instance| instance.phase());
-
-    let sign = if app.kill_selection == KillSelection::OldestFirst { 1 } else { -1 };
-    let mut candidates = Vec::from_iter(slots.marked(Mark::Member).filter_map(best));
-    candidates.sort_by_key(|instance| {
-        (health(instance), sign * instance.task.staged_at.unix_ms(), Reverse(instance.index))
-    });
-
-    let mut groups = app.plain_constraints();
-    groups.retain(|constraint| matches!(constraint.operator(), Operator::GroupBy(_)));
-    if (!groups.is_empty() || app.autoscale().is_some()) && desired > 0 {
-        candidates = balanced(candidates, &groups).take(surplus).collect();
-    }
-    candidates[..surplus].iter().map(|instance| instance.slot()).collect()
-}
-
-/// Yields the instances by health, and then always from the most crowded group and agent. Ties keep their order.
-fn balanced<'a>(
-    instances: Vec<&'a Instance>,
-    groups: &[Constraint],
-) -> impl Iterator<Item = &'a Instance> {
-    // The order within a group is fixed, so each step compares groups instead of instances.
-    let mut placement = Placement::new(groups.to_vec());
-    let mut queues: BTreeMap<_, BinaryHeap<_>> = BTreeMap::new();
-    for (position, instance) in instances.iter().enumerate().rev() {
-        placement.add(&instance.agent);
-        let values = Vec::from_iter(groups.iter().map(|group| instance.agent.field(group.field())));
-        let entry = (placement.instances_on(&instance.agent.id), Reverse(position));
-        queues.entry((health(instance), values)).or_default().push(entry);
-    }
-    let mut queues = Vec::from_iter(queues.into_values());
-    let mut ranks = BinaryHeap::from_iter((0..queues.len()).map(|queue| Reverse((None, queue))));
-    std::iter::from_fn(move || {
-        loop {
-            let Reverse((queued, queue)) = ranks.pop()?;
-            let Some(&(_, Reverse(position))) = queues[queue].peek() else { continue };
-            let instance = instances[position];
-            // Ranks only grow, so it is enough to correct a rank when it reaches the front.
-            let rank =
-                Some((health(instance), Reverse(placement.crowding(&instance.agent)), position));
-            ranks.push(Reverse((rank, queue)));
-            if rank == queued {
-                queues[queue].pop();
-                placement.remove(&instance.agent);
-                return Some(instance);
-            }
-        }
-    })
-}
-
-fn health(instance: &Instance) -> Phase {
-    instance.phase().min(Phase::Ready)
 }

@@ -1,6 +1,7 @@
 //! The instances of an app by index. A change examines one slot, regardless of the number of instances.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 
 use mezzo_marathon_model::App;
 use mezzo_toolkit::{Operator, Placement};
@@ -102,6 +103,17 @@ impl Slots {
 
     pub fn iter(&self) -> impl Iterator<Item = &Instance> {
         self.slots.values().flatten()
+    }
+
+    /// Returns the instances of the slots that follow `key`.
+    pub fn after(&self, key: SlotKey) -> impl Iterator<Item = &Instance> {
+        self.slots.range((Bound::Excluded(key), Bound::Unbounded)).flat_map(|(_, slot)| slot)
+    }
+
+    /// Returns the instances of a removed app whose volumes are kept once their tasks have ended.
+    pub fn keeping(&self) -> Vec<&Instance> {
+        let instances = self.marked(Mark::Keeping).flat_map(|key| self.slot(key));
+        instances.filter(|instance| instance.goal == Goal::Kept).collect()
     }
 
     /// Returns the distribution of the instances that a launch of `app` joins.

@@ -6,7 +6,7 @@ use mezzo_proto::v1::{TaskState, TaskStatus};
 use super::failures::is_failed_start;
 use super::instances::{ask_master, is_agent_lost};
 use super::target::Kind;
-use super::{Workload, resize, rollout};
+use super::{Workload, resize, rollout, scale_order};
 use crate::context::Context;
 use crate::instance::{Phase, message_of};
 use crate::{Error, Event, Goal, Instance, InstanceId};
@@ -165,16 +165,20 @@ impl Workload {
         self.instances.stop(id, if wipes { Goal::Decommissioned } else { Goal::Running }, cx);
     }
 
-    /// Stops an instance and gives up its index. If another instance of that index is ready, the app gives up its least
-    /// healthy index instead.
-    pub fn retire(&mut self, id: &InstanceId, cx: &mut Context) {
-        let Some(key) = self.instances.get(id).map(Instance::slot) else {
-            return;
-        };
-        if self.instances.slot(key).iter().any(|other| other.id != *id && other.is_ready()) {
-            self.instances.stop(id, Goal::Stopped, cx);
-        } else {
-            rollout::retire(&mut self.instances, key, cx);
+    /// Stops instances and gives up their indexes. If another instance of such an index is ready,
+    /// the app gives up its least healthy index instead.
+    pub fn retire(&mut self, ids: &[&InstanceId], cx: &mut Context) {
+        let known = ids.iter().filter_map(|id| self.instance(id));
+        let leaving = Vec::from_iter(known.map(Instance::slot));
+        scale_order::put_first(&mut self.instances, &leaving, cx);
+
+        for &id in ids {
+            let Some(key) = self.instances.get(id).map(Instance::slot) else { continue };
+            if self.instances.slot(key).iter().any(|other| other.id != *id && other.is_ready()) {
+                self.instances.stop(id, Goal::Stopped, cx);
+            } else {
+                rollout::retire(&mut self.instances, key, cx);
+            }
         }
     }
 

@@ -152,6 +152,22 @@ fn scaling_down_follows_kill_selection() {
 }
 
 #[test]
+fn only_apps_from_the_command_line_keep_low_indexes_after_a_restart() {
+    let native = json!({
+        "progressDeadline": 600, "maxFailures": 3, "onFailure": "rollback", "minHealthyTime": 1,
+    });
+    for (settings, survivor) in [(native, 0), (json!({"onFailure": "pause"}), 1)] {
+        let mut world = World::running(1, &[app("/web", 2, json!({"mezzo": settings}))]);
+        world.cluster.report(&world.ids("/web")[0], TaskState::TaskFailed);
+        world.run(10.0);
+
+        world.put(&[json!({"id": "/web", "instances": 1})]);
+        world.run(5.0);
+        assert_eq!(world.tasks("/web", |task| task.index), [survivor]);
+    }
+}
+
+#[test]
 fn indexes_stay_after_kill_with_scale_and_failure() {
     let mut world = World::running(1, &[app("/web", 3, json!({}))]);
     let tasks = world.ids("/web");

@@ -11,13 +11,14 @@ use serde_json::{Value, json};
 
 use crate::world::{Records, World, app, id, job, resident};
 
-const SAMPLES: [&str; 6] = [
+const SAMPLES: [&str; 7] = [
     include_str!("records/1.tsv"),
     include_str!("records/2.tsv"),
     include_str!("records/3.tsv"),
     include_str!("records/4.tsv"),
     include_str!("records/5.tsv"),
     include_str!("records/6.tsv"),
+    include_str!("records/7.tsv"),
 ];
 
 fn parse(sample: &str) -> Records {

@@ -77,7 +77,21 @@ fn simulate(seed: u64) -> World {
     if let Some(backup) = backup.filter(|records| records.contains_key("framework:ids")) {
         check_restore(&mut world, &backup);
     }
+    check_stop_and_start(&mut world);
     world
+}
+
+/// Scales the app with volumes to another number of instances, and back.
+fn check_stop_and_start(world: &mut World) {
+    let Some(app) = world.scheduler.catalog().app(&id("/db")).cloned() else { return };
+    let before = world.volumes("/db");
+
+    let detour = pick(world, &[0, app.instances + 1]);
+    for count in [detour, app.instances] {
+        world.put(&[json!({"id": "/db", "instances": count})]);
+        world.run(30.0);
+    }
+    assert_eq!(world.volumes("/db"), before, "same-volumes: through {detour} instances");
 }
 
 /// Restores the masters, and then applies the latest definitions and adopts the tasks, as an operator would.
