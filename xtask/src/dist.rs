@@ -128,7 +128,8 @@ impl Release {
 
     /// Writes `SHA256SUMS` for all files of this version, including the formats of earlier runs, and prints their paths.
     fn write_checksums(&self) -> Result<()> {
-        let prefixes = [format!("mezzo-{VERSION}-"), format!("mezzo_{VERSION}-")];
+        let debian_version = debian::upstream_version(VERSION);
+        let prefixes = [format!("mezzo-{VERSION}-"), format!("mezzo_{debian_version}-")];
         let mut names = Vec::new();
         for entry in fs::read_dir(&self.output).context("cannot list the output directory")? {
             let entry = entry?;

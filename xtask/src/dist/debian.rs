@@ -11,9 +11,14 @@ use crate::cargo;
 /// `mezzo` has packed relocations (`cli/build.rs`), and `dpkg-shlibdeps` overlooks that they need this version.
 const OLDEST_LIBC: &str = "libc6 (>= 2.36)";
 
+/// Returns `version` in Debian's notation, in which `0.3.0~dev` sorts before `0.3.0`.
+pub fn upstream_version(version: &str) -> String {
+    version.replace('-', "~")
+}
+
 /// Writes the package. The same inputs give the same bytes.
 pub fn package(release: &Release, revision: u32, licenses: &Path) -> Result<()> {
-    let version = format!("{VERSION}-{revision}");
+    let version = format!("{}-{revision}", upstream_version(VERSION));
     let tree = Tree::new("package")?;
     let binaries = linux::add_files(&tree, release, licenses)?;
     tree.copy("packaging/debian/copyright", "usr/share/doc/mezzo/copyright")?;
@@ -74,6 +79,12 @@ fn changelog(version: &str, epoch: &str) -> Result<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_prerelease_gets_a_tilde() {
+        assert_eq!(upstream_version("1.2.3-dev"), "1.2.3~dev");
+        assert_eq!(upstream_version("1.2.3"), "1.2.3");
+    }
 
     #[test]
     fn control_file_has_fields_and_folded_description() {
