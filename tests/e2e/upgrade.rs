@@ -1,15 +1,16 @@
-//! The suite `upgrade`: the procedures of `docs/operations/upgrades.md`, on clusters that the previous release has set up.
+//! The suite `upgrade`: the procedures of `docs/operations/upgrades.md`, on clusters that the
+//! previous release has set up.
 //!
 //! - `release`: the two releases, and their installation on a machine
-//! - `fixture`: six machines, and the order in which they change their release
-//! - `workloads`: the apps, the job and the service that must keep running
-//! - `new_features`: the upgrade, and the features that it brings
-//! - `downgrades`: the way back, and its limits
+//! - `fixture`: six machines, and the checks that they still work
+//! - `workloads`: the apps, the jobs and the service that must keep running
+//! - `rolling`: the upgrade, one machine at a time
+//! - `way_back`: the return to the previous release
 
-mod downgrades;
 mod fixture;
-mod new_features;
 mod release;
+mod rolling;
+mod way_back;
 mod workloads;
 
 use anyhow::Result;

@@ -7,8 +7,8 @@ use anyhow::{Context, Result};
 
 use crate::{cargo, host, nextest};
 
-/// The commit of release 0.1.
-const COMMIT: &str = "8ec0f0e6368a32128a58ac67905c05a3baa776c5";
+/// The commit of release 0.2.
+const COMMIT: &str = "728620442cc7e40106cfe183e5dd3a9558e3ec25";
 
 /// Builds the previous release, unless it is cached.
 ///
@@ -69,9 +69,6 @@ fn extract(sources: &Path) -> Result<()> {
 fn build(sources: &Path) -> Result<()> {
     let mut build = cargo::command(["build", "--locked", "--target-dir=target"]);
     build.args(["--package=mezzo", "--package=mezzo-agent-launcher"]);
-    // The profile `dev` of that release optimises all dependencies. This checkout's profile compiles faster.
-    build.arg("--config").arg(cargo::root().join("Cargo.toml"));
-    build.arg("--config=profile.dev.opt-level=0");
     build.env("CARGO_INCREMENTAL", "0").current_dir(sources);
     cargo::run(build)
 }

@@ -43,7 +43,7 @@ impl Machines {
     }
 
     /// Takes a backup of the masters, and returns its file.
-    pub(super) fn back_up_masters(&self) -> Result<PathBuf> {
+    pub(crate) fn back_up_masters(&self) -> Result<PathBuf> {
         let file = self.operator().directory().join("backup");
         self.operator().run(&["log", "backup", &file.to_string_lossy()])?;
         Ok(file)
@@ -63,7 +63,7 @@ impl Machines {
     }
 
     /// Follows `docs/operations/disaster-recovery.md`: restores the first master, and joins the other masters again.
-    pub(super) fn restore_masters(&mut self, backup: &Path) -> Result<()> {
+    pub(crate) fn restore_masters(&mut self, backup: &Path) -> Result<()> {
         let first = &mut self.cluster.first;
         let work_dir = format!("--work-dir={}", work_dir(first).display());
         first.run(&["log", "restore", &backup.to_string_lossy(), &work_dir])?;
@@ -96,6 +96,6 @@ impl Machines {
     }
 }
 
-fn work_dir(master: &Machine) -> PathBuf {
+pub(crate) fn work_dir(master: &Machine) -> PathBuf {
     master.directory().join("master")
 }

@@ -2,14 +2,14 @@
 //!
 //! | Name | Kind |
 //! |---|---|
-//! | `web` | An app with a route and a health check, on the bridge network of each agent |
+//! | `web` | An app on the cluster network of each agent, which serves a secret through an HTTPS route |
 //! | `db` | An app with a persistent volume |
 //! | `batch` | A job that runs until the test creates a file |
-//! | `probe` | A job that ends at once |
+//! | `probe` | A job that checks the secret, and ends at once |
 //! | `notes` | A stateful service with two nodes |
 
 use anyhow::{Context, Result, ensure};
-use mezzo_tests_harness::{Machine, retry};
+use mezzo_tests_harness::{HttpsSite, Machine, retry};
 use serde_json::Value;
 
 use super::run;
@@ -19,39 +19,54 @@ use crate::shop::machines::Machines;
 /// The route of `web`.
 pub(super) const HOST: &str = "web.example.org";
 /// Serves `$PAGE` on port 80.
-pub(super) const SERVER: &str = "echo -n $PAGE >index.html; exec httpd -f -p 80";
+const SERVER: &str = "echo -n $PAGE >index.html; exec httpd -f -p 80";
 /// Number of tasks that keep running.
 pub(super) const TASK_COUNT: usize = 7;
 /// The text in the volumes of `db` and `notes`.
 const NOTE: &str = "remember";
+/// The value of the secret `password`, and the page of `web`.
+const PASSWORD: &str = "sesame";
 
-pub(super) fn create(machines: &Machines, image: &str) -> Result<()> {
+pub(super) fn create(machines: &Machines, image: &str, site: &HttpsSite) -> Result<()> {
+    let laptop = &machines.laptop;
+    laptop.run_with_input(&["secret", "set", "certificate"], site.pem())?;
+    laptop.run_with_input(&["secret", "set", "password"], PASSWORD)?;
+
     for line in [
         format!(
-            "app create web --image {image} --instances 3 --constraint hostname:GROUP_BY:3 -p 80 \
-             --route {HOST} --health-http / --wait -- {SERVER}"
+            "app create web --image {image} --instances 3 --constraint hostname:GROUP_BY:3 \
+             --network cluster -p 80 --secret PAGE=password --route https://{HOST} \
+             --certificate certificate --health-http / --wait -- {SERVER}"
         ),
         format!(
             "app create db --image {image} --persistent-volume /data:32M --wait -- exec sleep 1d"
         ),
         format!("exec db.shop -- echo {NOTE} >/data/note"),
         "job create batch -- until test -e finish; do sleep 1; done".to_owned(),
-        format!("job create probe --image {image} --wait -- true"),
+        format!(
+            "job create probe --image {image} --secret PAGE=password --wait -- \
+             test $PAGE = {PASSWORD}"
+        ),
     ] {
-        run(&machines.laptop, &line)?;
+        run(laptop, &line)?;
     }
+
     let operator = machines.operator();
     operator.run(&["service", "create", EXAMPLE, "--set=runtime=host", "--wait"])?;
     run(operator, &format!("service run notes write --set text={NOTE} --wait")).map(drop)
 }
 
-/// Fails unless the volumes have their data, DNS works on each agent, the job runs, and the service is ready.
+/// Fails unless the volumes have their data, each agent resolves and reaches the stable address of
+/// `web`, the job runs, and the service is ready.
 pub(super) fn check(machines: &Machines) -> Result<()> {
     let Machines { laptop, agents, .. } = machines;
     run(laptop, &format!("exec db.shop -- grep {NOTE} /data/note"))?;
+
+    let fetch =
+        format!("timeout 5 wget -Y off -qO- http://web.shop.mezzo.internal | grep {PASSWORD}");
     for container in agents.iter().flat_map(Machine::inits) {
         if container.task.starts_with("shop_web") {
-            run(laptop, &format!("exec {} -- nslookup -type=a leader.mesos", container.task))?;
+            run(laptop, &format!("exec {} -- {fetch}", container.task))?;
         }
     }
     run(laptop, "exec batch.shop -- true")?;

@@ -1,0 +1,69 @@
+//! The upgrade in the documented order: followers, leader, command lines, agents.
+
+use std::net::Ipv4Addr;
+
+use anyhow::{Result, ensure};
+use mezzo_tests_harness::retry;
+
+use super::fixture::Fixture;
+use super::release::Release;
+use super::{run, workloads};
+
+#[test]
+fn upgrade_restarts_no_task_and_fails_no_request() -> Result<()> {
+    Fixture::with_workloads(|fixture| {
+        upgrade_masters(fixture)?;
+        fixture.machines.laptop.set_program(&Release::Current.program()?);
+        wait_for_release_warning(fixture, true)?;
+
+        upgrade_agents(fixture)?;
+        wait_for_release_warning(fixture, false)?;
+
+        // The current release must be able to change the workloads that it has taken over.
+        fixture.deploy(workloads::replace_tasks)
+    })
+}
+
+fn upgrade_masters(fixture: &mut Fixture) -> Result<()> {
+    let leader = fixture.machines.operator().leading_master()?;
+    for follower in fixture.masters_except(leader) {
+        upgrade_master(fixture, follower)?;
+    }
+
+    let visitors = fixture.visit(&fixture.masters())?;
+    retry("the handover", || run(fixture.machines.operator(), "master hand-over"))?;
+    fixture.check()?;
+    visitors.check_no_failure()?;
+    drop(visitors);
+
+    upgrade_master(fixture, leader)
+}
+
+/// With `--foreground`, a machine's router stops with its other daemons. The routers of the other
+/// masters must fail no request meanwhile.
+fn upgrade_master(fixture: &mut Fixture, ip: Ipv4Addr) -> Result<()> {
+    let others = fixture.visit(&fixture.masters_except(ip))?;
+    Release::Current.install(fixture.machines.master(ip)?)?;
+
+    let upgraded = fixture.visit(&[ip])?;
+    fixture.check()?;
+    upgraded.check_no_failure()?;
+    others.check_no_failure()
+}
+
+fn upgrade_agents(fixture: &mut Fixture) -> Result<()> {
+    let visitors = fixture.visit(&fixture.masters())?;
+    for index in 0..fixture.machines.agents.len() {
+        Release::Current.install(&mut fixture.machines.agents[index])?;
+        fixture.check()?;
+    }
+    visitors.check_no_failure()
+}
+
+fn wait_for_release_warning(fixture: &Fixture, is_expected: bool) -> Result<()> {
+    retry("the status to reflect the agents' release", || {
+        let status = run(fixture.machines.operator(), "status")?;
+        ensure!(status.contains("finish the upgrade") == is_expected, "{status}");
+        Ok(())
+    })
+}
