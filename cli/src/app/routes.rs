@@ -32,7 +32,7 @@ pub(crate) async fn routes(global: &Global, arguments: RoutesArguments) -> Resul
     show::print(&client, &overview, &format!("{}\n", sections.join("\n").trim_end()))?;
     if overview.routers.iter().any(|status| status.connected && status.router.embedded) {
         note(
-            "an embedded router stops with its app scheduler; run `mezzo cluster add-router` on its machine",
+            "an embedded router stops with its app scheduler; for production, run `mezzo router` instead",
         );
     }
     Ok(())

@@ -20,6 +20,7 @@ use mezzo_enrollment::{Directory, Holder};
 use nix::unistd::User;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::daemon::{Daemon, Settings};
 use super::environment::Inherited;
@@ -51,14 +52,24 @@ impl Record {
         let mut hint =
             "to set it up again, run `mezzo cluster reset`, which first lists what is lost"
                 .to_owned();
-        if self.node.is_master && !self.node.is_router() {
-            hint += "; to add a router, run `mezzo cluster add-router`";
-        }
         if self.node.is_master && !self.node.is_agent {
             hint += "; to run tasks beside the master, pass --agent and a token of its cluster to `mezzo cluster join`";
         }
         Failure::new(format!("this machine is already {} in {cluster}", self.node)).hint(hint)
     }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("could not use {}: a release before 0.2 has set up this machine", path.display())]
+struct OutdatedRecord {
+    path: PathBuf,
+}
+
+/// Returns whether a release before 0.2 has set up the machine. Its record names no router, or
+/// names the app scheduler's router if 0.2 has saved the record again.
+fn is_outdated(record: &Value) -> bool {
+    let node = &record["node"];
+    node.is_object() && (node["router"].is_null() || node["router"] == "embedded")
 }
 
 /// A point of a reset after which the daemons cannot start again.
@@ -120,6 +131,15 @@ impl ConfigDir {
     }
 
     pub(super) fn record(&self) -> Result<Option<Record>, Failure> {
+        let json: Option<Value> = self.read_json(RECORD)?;
+        if json.as_ref().is_some_and(is_outdated) {
+            let error = OutdatedRecord { path: self.path.join(RECORD) };
+            return Err(Failure::of(&error).hint(
+                "install Mezzo 0.2; then run its `mezzo cluster add-router` on a master, or reset \
+                 an agent and join it again",
+            ));
+        }
+
         self.read_json(RECORD)
     }
 
@@ -263,4 +283,25 @@ fn remove(path: &Path) -> Result<(), Failure> {
 
 pub(super) fn file_failure(verb: &str, path: &Path, error: &io::Error) -> Failure {
     Failure::from_error(format!("could not {verb} {}", path.display()), error)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refuses_and_keeps_a_record_from_before_0_2() {
+        let directory = tempfile::tempdir().unwrap();
+        let config = ConfigDir::open(directory.path()).unwrap();
+        let path = directory.path().join(RECORD);
+
+        for node in [r#"{"is_master":false}"#, r#"{"is_master":true,"router":"embedded"}"#] {
+            let text = format!(r#"{{"node":{node}}}"#);
+            config.write(&path, &text).unwrap();
+
+            let failure = format!("{:?}", config.record().unwrap_err());
+            assert!(failure.contains("before 0.2") && failure.contains("install"), "{failure}");
+            assert_eq!(fs::read_to_string(&path).unwrap(), text);
+        }
+    }
 }

@@ -71,9 +71,7 @@ impl Daemon {
             Self::Apps => {
                 // The apps in the group /ROLE then run in the role of the developers who manage that group.
                 own.push(("new_group_enforce_role", "top".to_owned()));
-                if node.router != RouterMode::Embedded {
-                    own.push(("no_router", true.to_string()));
-                }
+                own.push(("no_router", true.to_string()));
             }
             Self::Router => {
                 own = vec![("name", node.hostname.clone())];

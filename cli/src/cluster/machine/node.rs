@@ -3,9 +3,8 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::{fmt, io};
 
-use hyper::StatusCode;
 use mezzo_access::is_local_address;
-use mezzo_enrollment::{Directory, EnrollmentError, Holder, Joined, Machine, Token, TokenKind};
+use mezzo_enrollment::{Directory, Holder, Joined, Machine, Token, TokenKind};
 use serde::{Deserialize, Serialize};
 
 use super::daemon::Daemon;
@@ -34,7 +33,7 @@ pub(super) struct NodeFlags {
     #[arg(long)]
     agent: bool,
 
-    /// Start no router on a new master's machine. `mezzo cluster add-router` adds it later.
+    /// Start no router on a new master's machine.
     #[arg(long)]
     no_router: bool,
 
@@ -98,11 +97,11 @@ impl NodeFlags {
             _ => false,
         };
         if is_new {
-            return Ok(RouterMode::Separate(self.ports.choose(ip, None)?));
+            return Ok(RouterMode::Separate(self.ports.choose(ip)?));
         }
         let mode = previous.map_or(RouterMode::Off, |node| node.router);
         self.ports.check_unchanged(mode)?;
-        // The first command must keep working after `mezzo cluster add-router`.
+        // The first command must keep working after the machine has got a router.
         if self.no_router && previous.is_some_and(Node::is_router) {
             warn("--no-router has no effect, because this machine already has a router");
         }
@@ -134,7 +133,6 @@ pub(super) struct Node {
     pub(super) master_port: u16,
     pub(super) is_master: bool,
     pub(super) is_agent: bool,
-    #[serde(default)]
     pub(super) router: RouterMode,
 }
 
@@ -175,12 +173,7 @@ impl Node {
         identities: &[(Holder, Directory)],
     ) -> Result<Joined, Failure> {
         let joined = mezzo_enrollment::join(token, Some(&self.names()), routes, identities).await;
-        joined.map_err(|error| match &error {
-            // A leader of an older release cannot parse a router's signing request.
-            EnrollmentError::Refused { status: StatusCode::BAD_REQUEST, .. } if self.is_router() => Failure::of(&error)
-                .hint("a router needs upgraded masters; until then, a master can join with --no-router"),
-            _ => Failure::of(&error),
-        })
+        joined.map_err(|error| Failure::of(&error))
     }
 
     pub(super) fn names(&self) -> Machine {

@@ -220,7 +220,7 @@ impl Reset {
             command.args(environment::options(daemon, &overrides));
             command.envs(generated).envs(overrides).current_dir("/");
         } else {
-            // Older releases did not store their environment.
+            // The daemons may never have run with `--foreground`.
             let Inherited { directory, variables } =
                 inherited.unwrap_or_else(Inherited::from_process);
             command.envs(variables).envs(generated);

@@ -10,13 +10,10 @@ use crate::output::failure::Failure;
 const HTTP_PORT: u16 = 80;
 const HTTPS_PORT: u16 = 443;
 
-/// The process that serves the routes on a machine.
-#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+/// A machine's router, which is separate from the app scheduler.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum RouterMode {
-    /// The app scheduler, if the machine has one. Releases without `mezzo router` set up all machines this way.
-    #[default]
-    Embedded,
     Separate(Ports),
     Off,
 }
@@ -27,7 +24,7 @@ pub(super) struct Ports {
     ip: IpAddr,
     http: u16,
     https: u16,
-    /// The port of the embedded router that this router has replaced.
+    /// A second HTTP port, which only `mezzo cluster add-router` of 0.2 has set.
     former_http: Option<u16>,
 }
 
@@ -47,8 +44,7 @@ impl Ports {
 
     fn check_free(self) -> Result<(), Failure> {
         // The first socket stays open, so that equal ports fail too.
-        let is_taken_over = self.former_http == Some(self.http);
-        let _http = if is_taken_over { None } else { Some(self.bind(self.http, "--http-port")?) };
+        let _http = self.bind(self.http, "--http-port")?;
         self.bind(self.https, "--https-port").map(drop)
     }
 
@@ -87,8 +83,9 @@ pub(super) struct PortFlags {
 
 impl PortFlags {
     /// Chooses the ports of a new router, and checks that they are free.
-    pub(super) fn choose(&self, ip: IpAddr, former_http: Option<u16>) -> Result<Ports, Failure> {
-        let ports = self.apply_to(Ports { ip, http: HTTP_PORT, https: HTTPS_PORT, former_http });
+    pub(super) fn choose(&self, ip: IpAddr) -> Result<Ports, Failure> {
+        let defaults = Ports { ip, http: HTTP_PORT, https: HTTPS_PORT, former_http: None };
+        let ports = self.apply_to(defaults);
         ports.check_free()?;
         Ok(ports)
     }
@@ -102,10 +99,10 @@ impl PortFlags {
                 Err(Failure::new("this machine's router was set up with another address or port")
                     .hint("change it in /etc/default/mezzo-router, or with --foreground in router.env"))
             }
-            RouterMode::Embedded | RouterMode::Off => Err(Failure::new(
+            RouterMode::Off => Err(Failure::new(
                 "--router-ip, --http-port and --https-port need a router, but this command starts none",
             )
-            .hint("use a token for a router, or `mezzo cluster add-router` on a master")),
+            .hint("omit these flags, or use a token for a router")),
         }
     }
 
@@ -124,14 +121,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn refuses_busy_port_unless_the_embedded_router_has_it() {
+    fn refuses_busy_port() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let busy = listener.local_addr().unwrap();
         let flags =
             PortFlags { router_ip: None, http_port: Some(busy.port()), https_port: Some(0) };
-        let failure = format!("{:?}", flags.choose(busy.ip(), None).unwrap_err());
+        let failure = format!("{:?}", flags.choose(busy.ip()).unwrap_err());
         assert!(failure.contains("another --http-port"), "{failure}");
-        let ports = flags.choose(busy.ip(), Some(busy.port())).unwrap();
-        assert!(ports.flag_values().contains(&("http_port", busy.port().to_string())));
+    }
+
+    #[test]
+    fn keeps_the_second_http_port_of_a_stored_router() {
+        let stored = r#"{"ip":"10.0.0.1","http":80,"https":443,"former_http":8088}"#;
+        let ports: Ports = serde_json::from_str(stored).unwrap();
+        assert!(ports.flag_values().contains(&("http_port", "80,8088".to_owned())));
     }
 }

@@ -89,11 +89,6 @@ pub(super) fn stop(daemon: Daemon) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Stops a daemon, but leaves it enabled.
-pub(super) fn interrupt(daemon: Daemon) -> Result<(), Failure> {
-    systemctl(&["stop", &unit(daemon)]).map(drop)
-}
-
 /// Returns the operator's settings of a daemon, which override the generated settings.
 pub(super) fn overrides(daemon: Daemon) -> Result<Settings, Failure> {
     let path = Path::new("/etc/default").join(unit(daemon));

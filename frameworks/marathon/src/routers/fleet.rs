@@ -32,8 +32,9 @@ impl Process {
         now < self.reported_at + SILENCE_MAX
     }
 
-    /// Returns whether `mezzo cluster add-router` has replaced this process with `successor`. The last report of an
-    /// embedded router can get lost, and apps do not scale down while a silent router is listed.
+    /// Returns whether the separate router `successor` has replaced this embedded router. The last
+    /// report of an embedded router can get lost, and apps do not scale down while a silent router
+    /// is listed.
     fn is_replaced_by(&self, now: Instant, successor: &RouterInfo) -> bool {
         let router = &self.report.router;
         router.embedded

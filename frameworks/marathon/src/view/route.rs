@@ -157,8 +157,8 @@ impl RouteView<'_> {
         for RouterInfo { name, https_port, .. } in self.connected() {
             if route.protocol == RouteProtocol::Https && https_port.is_none() {
                 failures.push(format!(
-                    "the router {name} has no HTTPS port; run `mezzo cluster add-router` there, or \
-                     set the app scheduler's --router-https-port"
+                    "the router {name} has no HTTPS port; set the app scheduler's \
+                     --router-https-port, or run `mezzo router` instead"
                 ));
             }
         }
