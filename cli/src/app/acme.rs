@@ -92,10 +92,6 @@ pub(crate) async fn acme(global: &Global, arguments: AcmeArguments) -> Result<()
     let client = Client::for_apps(global, scheduler).await?;
     let path = format!("{PREFIX}/acme");
     let mut settings: Option<AcmeSettings> = match client.get(&path).await {
-        Err(RequestError::Refused(StatusCode::NOT_FOUND, _)) => {
-            return Err(Failure::new("the app scheduler does not support ACME")
-                .hint("upgrade the masters' machines"));
-        }
         Err(error @ RequestError::Refused(StatusCode::FORBIDDEN, _)) => {
             return Err(Failure::from(error)
                 .hint("only administrators can see and change the ACME settings"));

@@ -1,6 +1,6 @@
 //! Requests to the app scheduler.
 
-use hyper::{StatusCode, Uri};
+use hyper::Uri;
 use mezzo_access::SchedulerKind;
 use mezzo_marathon_model::PathId;
 use mezzo_marathon_model::api::{AppStatus, NetworkStatus, PREFIX};
@@ -43,11 +43,7 @@ impl Client {
 
     /// Returns the state of the cluster network, with the names of the app `id` unless that is the root group.
     pub(super) async fn network(&self, id: &PathId) -> Result<NetworkStatus, RequestError> {
-        match self.get(&format!("{PREFIX}/network{id}")).await {
-            // A scheduler of an earlier release has no such network.
-            Err(RequestError::Refused(StatusCode::NOT_FOUND, _)) => Ok(NetworkStatus::default()),
-            result => result,
-        }
+        self.get(&format!("{PREFIX}/network{id}")).await
     }
 
     /// Returns the apps and jobs in a group.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use hyper::{Method, StatusCode};
+use hyper::Method;
 use mezzo_marathon_compose::{Message, Options, Translation, translate};
 use mezzo_marathon_model::api::{self, Apply, PREFIX, Plan};
 use mezzo_marathon_model::routing::RouterSettings;
@@ -100,13 +100,7 @@ async fn options(
     })?;
     let environment = std::env::vars_os()
         .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
-    let routers: RouterSettings = match client.get(&format!("{PREFIX}/router/settings")).await {
-        Err(RequestError::Refused(StatusCode::NOT_FOUND, _)) => {
-            return Err(Failure::new("the app scheduler is too old for Compose files")
-                .hint("ask an administrator to upgrade the cluster"));
-        }
-        settings => settings?,
-    };
+    let routers: RouterSettings = client.get(&format!("{PREFIX}/router/settings")).await?;
     let routes = stored.iter().flat_map(|app| &app.mezzo.routes);
     Ok(Options {
         is_dev: client.get::<api::Defaults>(&format!("{PREFIX}/defaults")).await?.dev,

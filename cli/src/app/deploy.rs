@@ -62,19 +62,14 @@ pub(super) async fn apply(
     mode: ApplyMode,
     flags: &DeployFlags,
 ) -> Result<(), Failure> {
-    let (force, dry_run, needs_host_ip) = (flags.force, flags.dry_run, has_host_ip(&definition));
-    let body = json!(Apply { definition, mode, force, dry_run, needs_host_ip, ..Apply::default() });
+    let body = json!(Apply {
+        definition,
+        mode,
+        force: flags.force,
+        dry_run: flags.dry_run,
+        ..Apply::default()
+    });
     request(client, &format!("{PREFIX}/apply"), body, flags).await
-}
-
-fn has_host_ip(definition: &Value) -> bool {
-    match definition {
-        Value::Array(items) => items.iter().any(has_host_ip),
-        Value::Object(fields) => fields
-            .iter()
-            .any(|(key, value)| matches!(key.as_str(), "hostIp" | "hostIP") || has_host_ip(value)),
-        _ => false,
-    }
 }
 
 /// Sends a request that is answered with a plan, and prints the plan.
@@ -157,7 +152,7 @@ pub(super) async fn restart(
     flags: &DeployFlags,
 ) -> Result<(), Failure> {
     let status = client.status(id).await?;
-    // Only this request shows the new versions of secrets, but older schedulers lack it.
+    // Only this request shows the new versions of secrets.
     if !status.app.secret_versions.is_empty() {
         return restart_all(client, BTreeSet::from([id.clone()]), flags).await;
     }

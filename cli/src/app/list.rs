@@ -2,7 +2,7 @@
 
 use std::time::UNIX_EPOCH;
 
-use mezzo_marathon_model::api::{AppRoute, AppStatus, DeploymentState, PREFIX, Run, RunState};
+use mezzo_marathon_model::api::{AppStatus, DeploymentState, PREFIX, Run, RunState};
 use mezzo_marathon_model::{App, PathId, Timestamp};
 use serde::Serialize;
 
@@ -182,21 +182,8 @@ fn unknown_instances(AppStatus { unknown, silent_agents, .. }: &AppStatus) -> Op
     (*unknown > 0).then(|| format!("{unknown} unknown: {}", Vec::from_iter(silences).join(", ")))
 }
 
-/// Returns the routes of an app. A scheduler of an earlier release names only its router's port.
-pub(super) fn routes(status: &AppStatus) -> Vec<AppRoute> {
-    if !status.routes.is_empty() {
-        return status.routes.clone();
-    }
-    let port = match status.router_port {
-        None | Some(80) => String::new(),
-        Some(port) => format!(":{port}"),
-    };
-    let urls = status.app.mezzo.routes.iter().map(|route| format!("http://{}{port}", route.host));
-    urls.map(|url| AppRoute { url, problem: None, failed: false }).collect()
-}
-
 pub(super) fn urls(status: &AppStatus) -> Vec<String> {
-    routes(status).into_iter().map(|route| route.url).collect()
+    status.routes.iter().map(|route| route.url.clone()).collect()
 }
 
 fn program(app: &App) -> String {

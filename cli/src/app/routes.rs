@@ -2,13 +2,12 @@
 
 pub(super) mod settings;
 
-use hyper::StatusCode;
 use mezzo_marathon_model::PathId;
 use mezzo_marathon_model::api::PREFIX;
 use mezzo_marathon_model::certificates::CertificateStatus;
 use mezzo_marathon_model::routing::{Overview, RouteStatus, RouterStatus};
 
-use super::client::{Client, RequestError, SchedulerFlag};
+use super::client::{Client, SchedulerFlag};
 use super::list::{or_dash, relative};
 use super::show;
 use crate::arguments::Global;
@@ -39,13 +38,7 @@ pub(crate) async fn routes(global: &Global, arguments: RoutesArguments) -> Resul
 }
 
 async fn overview(client: &Client) -> Result<Overview, Failure> {
-    match client.get(&format!("{PREFIX}/routes")).await {
-        Err(RequestError::Refused(StatusCode::NOT_FOUND, _)) => {
-            Err(Failure::new("the app scheduler is too old to list routes")
-                .hint("upgrade the masters' machines"))
-        }
-        answer => Ok(answer?),
-    }
+    Ok(client.get(&format!("{PREFIX}/routes")).await?)
 }
 
 /// Returns a line for each problem, because the messages are too long for a column.

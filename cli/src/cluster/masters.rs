@@ -54,7 +54,7 @@ struct MasterRow {
     votes: bool,
     /// Number of Raft log entries by which this master lags behind the leader.
     behind: u64,
-    /// Mezzo release; null if the master has not reported it, or is too old to do so.
+    /// Mezzo release; null if the master has not reported it.
     release: Option<String>,
     /// Highest version of the registry's data format that this master supports.
     format: u32,
@@ -67,8 +67,8 @@ impl MasterRow {
         let state = master_state(&master);
         let MasterStatus { node_id, address, votes, behind, release, format, .. } = master;
         let release = (!release.is_empty()).then_some(release);
-        // The value 0 means that no registry format version was reported. Treat it as version 1, the oldest.
-        let (format, cluster_format) = (format.max(1), cluster_format.max(1));
+        // A master's format is 0 until the master has reported it.
+        let format = format.max(cluster_format);
         Self { node_id, address, state, votes, behind, release, format, cluster_format }
     }
 }
@@ -188,8 +188,8 @@ mod tests {
             assert_eq!(cells.len(), MasterRow::HEADINGS.len());
             cells[5..].join(" ")
         };
-        assert_eq!(cells("", 0, 0), "- 1");
-        assert_eq!(cells("0.2.0", 2, 1), "0.2.0 1 of 2");
-        assert_eq!(cells("0.2.0", 2, 2), "0.2.0 2");
+        assert_eq!(cells("", 0, 6), "- 6");
+        assert_eq!(cells("0.4.0", 7, 6), "0.4.0 6 of 7");
+        assert_eq!(cells("0.4.0", 7, 7), "0.4.0 7");
     }
 }

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use hyper::StatusCode;
-use mezzo_enrollment::{Client, EnrollmentError, Purpose, Token, TokenInfo, TokenKind};
+use mezzo_enrollment::{Client, Purpose, Token, TokenInfo, TokenKind};
 use serde::Serialize;
 
 use super::{client, now};
@@ -126,13 +125,7 @@ pub(super) async fn create(
     ttl: Duration,
     format: Format,
 ) -> Result<(), Failure> {
-    let is_router = matches!(purpose, Purpose::Router);
-    let (token, info) = client.create_token(purpose, ttl).await.map_err(|error| match &error {
-        EnrollmentError::Refused { status: StatusCode::BAD_REQUEST, .. } if is_router => {
-            Failure::of(&error).hint("if the masters have an earlier release, upgrade them first")
-        }
-        _ => Failure::of(&error),
-    })?;
+    let (token, info) = client.create_token(purpose, ttl).await?;
     if format == Format::Json {
         return output::print(
             format,

@@ -183,7 +183,7 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
     let router_port = server.flags().router_port;
     let https_port = server.flags().router_https_port.unwrap_or_default();
     // Use the configured ports. The bound ports can differ between runs, and an agent refuses to recover if it has
-    // lost a port. For that reason the HTTPS port, which earlier releases offered, stays on offer.
+    // lost a port. For that reason the HTTPS port, which 0.2 offers, stays on offer.
     let daemon_ports = [flags.port, flags.agent_port, flags.app_port, flags.router_port];
     let flags =
         DevFlags { resources: Some(with_ports(flags.resources.as_deref(), daemon_ports)), ..flags };

@@ -1,6 +1,5 @@
 //! Prints services, their plans and their endpoints.
 
-use hyper::StatusCode;
 use mezzo_services_core::api::{Endpoints, NodeState, NodeStatus, ServiceState, ServiceStatus};
 use serde::Serialize;
 
@@ -93,11 +92,7 @@ pub(super) async fn status(client: &Client, name: &str) -> Result<(), Failure> {
 }
 
 pub(super) async fn explain(client: &Client, name: &str) -> Result<(), Failure> {
-    let mut status = match client.get(&format!("/v1/services/{name}/explain")).await {
-        // An older scheduler lacks this endpoint.
-        Err(RequestError::Refused(StatusCode::NOT_FOUND, _)) => fetch(client, name).await?,
-        answer => answer?,
-    };
+    let mut status: ServiceStatus = client.get(&format!("/v1/services/{name}/explain")).await?;
     let errors = last_error::of_nodes(client, &status).await;
     status.reasons.extend(errors);
     match client.global.output {

@@ -10,7 +10,6 @@ use tokio::time::timeout;
 
 use super::{statuses, watch};
 use crate::app::client::Client;
-use crate::app::list;
 use crate::output::failure::{Failure, note, warn};
 
 /// Maximum time to wait for the first certificates of a deployment.
@@ -53,7 +52,7 @@ fn report_routes(statuses: &[AppStatus]) -> Result<(), Failure> {
     let mut unserved = Vec::new();
     for status in statuses.iter().filter(|status| status.target > 0) {
         let id = &status.app.id;
-        for AppRoute { url, problem, failed } in list::routes(status) {
+        for AppRoute { url, problem, failed } in status.routes.clone() {
             match problem {
                 None => note(&format!("{id} answers at {url}")),
                 Some(problem) => warn(&format!("{id} at {url}: {problem}")),

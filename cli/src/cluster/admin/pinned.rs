@@ -122,11 +122,8 @@ async fn service_nodes(
     let services = list(global, frameworks, SchedulerKind::SERVICES, "/v1/services").await?;
     let mut rows = Vec::new();
     for ServiceStatus { name, nodes, .. } in services {
-        for node in nodes.into_iter().filter(|node| node.task.is_some() && node.agent.is_some()) {
-            let Some(node_agent_id) = node.agent_id else {
-                return Err(Failure::new("the service scheduler is older than this command"));
-            };
-            if node_agent_id == agent_id {
+        for node in nodes {
+            if node.task.is_some() && node.agent_id.as_deref() == Some(agent_id) {
                 let reason = "its persistent volume is on this agent".to_owned();
                 rows.push(PinnedRow {
                     kind: "service",

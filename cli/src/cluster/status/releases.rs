@@ -43,18 +43,18 @@ mod tests {
         let mut masters = ListMastersResponse::default();
         masters.masters.resize_with(3, Default::default);
         masters.masters[0].leads = true;
-        masters.masters[0].release = "0.2.0".to_owned();
+        masters.masters[0].release = "0.3.0".to_owned();
         masters.masters[1].address = "m:5050".to_owned();
-        masters.masters[1].release = "0.1.0".to_owned();
+        masters.masters[1].release = "0.2.0".to_owned();
         let mut agents = list_with_suspect();
         agents.agents[0].version = "1.11.0".to_owned();
         assert_eq!(
             json!(finding(&masters, &agents))["message"],
-            "the leader runs 0.2.0; 2 with another or an unknown release (master m:5050, agent a)"
+            "the leader runs 0.3.0; 2 with another or an unknown release (master m:5050, agent a)"
         );
 
-        masters.masters[1].release = "0.2.0".to_owned();
-        agents.agents[0].release = Some("0.2.0".to_owned());
+        masters.masters[1].release = "0.3.0".to_owned();
+        agents.agents[0].release = Some("0.3.0".to_owned());
         assert!(finding(&masters, &agents).is_none());
     }
 }

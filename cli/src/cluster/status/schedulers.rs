@@ -40,7 +40,7 @@ pub(super) async fn apps(global: &Global, frameworks: &GetFrameworks) -> Summary
     // This list also has jobs, and apps without a definition.
     let summarize = |held: &[Held]| summarize_apps(check, &apps.items, held);
     let held = ask(global, frameworks, check, kind, &format!("{PREFIX}/held"), summarize).await;
-    // An older scheduler has no such list.
+    // The first finding stays if nothing is held, or if the second request has failed.
     if held.items.is_empty() { apps } else { Summary { finding: held.finding, ..apps } }
 }
 

@@ -16,7 +16,7 @@ use crate::task::list::short_names::agent_id_suffix;
 pub(crate) struct AgentRow {
     agent_id: String,
     hostname: String,
-    /// The machine's own host name; null for an agent of an earlier release.
+    /// The machine's own host name; null if the agent has not reported it.
     machine_name: Option<String>,
     port: i32,
     /// True if the leader could not connect to `port` when the agent registered.

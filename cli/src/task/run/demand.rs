@@ -6,9 +6,6 @@ use mezzo_sdk::{CallError, Calls};
 use crate::output::failure::warn;
 use crate::task::run::batch::Batch;
 
-/// The status with which an older master refuses the call.
-const NOT_IMPLEMENTED: u32 = 501;
-
 /// The demand that the master has on the current subscription.
 pub(super) struct StatedDemand {
     role: String,
@@ -41,17 +38,10 @@ impl StatedDemand {
             );
         }
         self.stated.clone_from(&demand);
-        match calls.demand(&self.role, Vec::from_iter(demand)).await {
-            Err(CallError::Refused { code: NOT_IMPLEMENTED, .. }) if self.preempt => {
-                self.warn_once(
-                    "--preempt has no effect, because the master is too old; upgrade it",
-                );
-            }
-            Err(error @ CallError::Refused { code, .. }) if code != NOT_IMPLEMENTED => {
-                self.warn_once(&format!("the master will not make room for the task: {error}"));
-            }
-            // After a lost connection, the next subscription states the demand again.
-            _ => {}
+        // After a lost connection, the next subscription states the demand again.
+        let answer = calls.demand(&self.role, Vec::from_iter(demand)).await;
+        if let Err(error @ CallError::Refused { .. }) = answer {
+            self.warn_once(&format!("the master will not make room for the task: {error}"));
         }
     }
 

@@ -37,7 +37,7 @@ impl ProblemFilter {
         conditions.have_problems_changed(&former)
     }
 
-    /// Forgets all problems, which a master of an earlier release would never end.
+    /// Forgets all problems, because they belong to the previous subscription.
     pub(super) fn clear(&self) {
         self.0.lock().conditions = AgentConditions::default();
     }

@@ -66,8 +66,7 @@ pub struct Apply {
     pub force: bool,
     /// True to return the plan without changing anything.
     pub dry_run: bool,
-    /// True if the definition has a `hostIp`. An older scheduler then refuses the request for this unknown field,
-    /// instead of opening the port on all addresses.
+    /// Ignored. The command line of 0.2 sends this field if the definition has a `hostIp`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub needs_host_ip: bool,
     /// Apps to remove in the same deployment. Their volumes are kept.
