@@ -358,8 +358,7 @@ fn agent_auth_hint(server: ServerKind, code: u16) -> &'static str {
     match (server, code) {
         (ServerKind::Agent, 401) => {
             "; agents authenticate callers with tokens from the masters: start the masters \
-             with --credentials, name your principal in the agent's --http-credentials, and \
-             upgrade the agent if it is older than the masters"
+             with --credentials, and name your principal in the agent's --http-credentials"
         }
         _ => "",
     }

@@ -41,7 +41,7 @@ type NumberedCall<A> = (u64, <A as Api>::Call);
 pub(crate) struct Link<A: Api> {
     outgoing: mpsc::Sender<NumberedCall<A>>,
     incoming: Incoming<A>,
-    /// `None` for an agent, a Mesos master or an older master.
+    /// `None` for an agent or a Mesos master.
     term: Option<Term>,
 }
 

@@ -16,7 +16,7 @@ pub fn scheduler_candidates<'a>(
         framework.framework_info.name == kind.name && has_subscribed(framework)
     });
     let proves = |framework: &&Framework| framework.authenticated_principal() == kind.name;
-    // An older master lists no authenticated principals, but verifies the claim if it requires authentication.
+    // A master without authentication lists no authenticated principals.
     let claims = |framework: &&Framework| framework.framework_info.principal() == kind.name;
     if named.iter().any(proves) {
         named.retain(proves);

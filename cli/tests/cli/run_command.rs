@@ -69,7 +69,7 @@ async fn streams_output_across_agent_restart_and_returns_exit_code() {
 }
 
 #[tokio::test]
-async fn agents_see_no_credential_when_masters_are_too_old_to_issue_tokens() {
+async fn agents_see_no_credential_when_masters_issue_no_token() {
     let cluster = FakeCluster::start(4.0).await;
     let credential = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(credential.path(), r#"{"principal": "ops", "secret": "s"}"#).expect("written");
@@ -78,13 +78,13 @@ async fn agents_see_no_credential_when_masters_are_too_old_to_issue_tokens() {
     let (status, stdout, stderr) = finish(child).await;
     // The task succeeded, but `mezzo run` fails because it could not read the task's output.
     assert_eq!((status, stdout.as_str()), (Some(1), ""), "{stderr}");
-    assert!(stderr.contains("upgrade the masters"), "{stderr}");
+    assert!(stderr.contains("no agent tokens here"), "{stderr}");
 
     let mut top = Command::new(env!("CARGO_BIN_EXE_mezzo"));
     top.args(["top", "--master", &cluster.master, "--credential", &path]);
     let top = top.output().await.expect("runs");
     let stderr = String::from_utf8_lossy(&top.stderr);
-    assert!(!top.status.success() && stderr.contains("upgrade the masters"), "{stderr}");
+    assert!(!top.status.success() && stderr.contains("no agent tokens here"), "{stderr}");
 }
 
 #[tokio::test]

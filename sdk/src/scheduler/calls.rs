@@ -129,7 +129,7 @@ impl Calls {
     /// [`Task::waiting`](crate::Task::waiting). The master rescinds unused offers of other frameworks for these tasks.
     ///
     /// Repeat the call after each [`Event::Subscribed`](crate::Event::Subscribed), and withdraw a demand before
-    /// launching its last task. An older master refuses the call with status 501.
+    /// launching its last task.
     pub async fn demand(
         &self,
         role: impl Into<String>,

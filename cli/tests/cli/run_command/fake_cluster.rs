@@ -274,17 +274,21 @@ impl master::operator_server::Operator for FakeOperator {
         Ok(Response::new(master::Response { get_agents: Some(get_agents), ..Default::default() }))
     }
 
-    type ListStream = tokio_stream::Empty<Result<master::Response, Status>>;
+    type ListStream = tokio_stream::Once<Result<master::Response, Status>>;
 
-    async fn list(&self, _: Request<master::Call>) -> Result<Response<Self::ListStream>, Status> {
-        Err(Status::unimplemented("unimplemented, as in older masters"))
+    async fn list(
+        &self,
+        request: Request<master::Call>,
+    ) -> Result<Response<Self::ListStream>, Status> {
+        let response = self.invoke(request).await?.into_inner();
+        Ok(Response::new(tokio_stream::once(Ok(response))))
     }
 
     async fn list_page(
         &self,
         _: Request<master::ListPageRequest>,
     ) -> Result<Response<master::ListPageResponse>, Status> {
-        Err(Status::unimplemented("unimplemented, as in older masters"))
+        Err(Status::unimplemented("no pages here"))
     }
 
     async fn kill_task(
@@ -305,7 +309,7 @@ impl master::operator_server::Operator for FakeOperator {
         &self,
         _: Request<master::IssueAgentTokenRequest>,
     ) -> Result<Response<master::IssueAgentTokenResponse>, Status> {
-        Err(Status::unimplemented("unimplemented, as in older masters"))
+        Err(Status::unimplemented("no agent tokens here"))
     }
 
     type SubscribeStream = tokio_stream::Empty<Result<master::Event, Status>>;

@@ -5,7 +5,6 @@ use std::time::Duration;
 use http::HeaderValue;
 use mezzo_access::{AuthChannel, AuthHeader};
 use tokio::time::timeout;
-use tonic::Code;
 
 use super::{Backend, Master};
 use crate::error::{OperatorError, ServerKind};
@@ -25,7 +24,7 @@ impl Master {
     /// permissions, and the agent never sees its credential or token. Connect again after a call
     /// [is lost](OperatorError::is_lost), because the leader may have changed.
     ///
-    /// Falls back to [`agent_directly`](Self::agent_directly) if the master is too old, unavailable, or cannot use the agent.
+    /// Falls back to [`agent_directly`](Self::agent_directly) if the master is unavailable, or cannot use the agent.
     ///
     /// # Errors
     /// Returns an [`OperatorError`] if both ways fail.
@@ -94,29 +93,21 @@ impl Master {
             let request = request.clone();
             async move { client.issue_agent_token(request).await }
         };
-        let refused = |code, message: &str| OperatorError::Refused {
-            server: ServerKind::Master,
-            address: self.address.clone(),
-            call: TOKEN_CALL_NAME.to_owned(),
-            code,
-            message: message.to_owned(),
-        };
-        let IssueAgentTokenResponse { token } = match leader.call_operator(send).await {
-            Ok(answer) => answer.into_inner(),
-            Err(status) if status.code() == Code::Unimplemented => {
-                return Err(refused(
-                    501,
-                    "this master is too old to issue agent tokens, and your own credentials are never sent to agents; \
-                     upgrade the masters",
-                ));
-            }
-            Err(status) => return Err(self.status_error(TOKEN_CALL_NAME, status)),
-        };
+        let answer = leader.call_operator(send).await;
+        let IssueAgentTokenResponse { token } =
+            answer.map_err(|status| self.status_error(TOKEN_CALL_NAME, status))?.into_inner();
         if token.is_empty() {
             return Ok(None);
         }
-        let mut header = HeaderValue::from_str(&format!("Bearer {token}"))
-            .map_err(|_| refused(500, "the token is not a valid HTTP header value"))?;
+
+        let invalid = |_| OperatorError::Refused {
+            server: ServerKind::Master,
+            address: self.address.clone(),
+            call: TOKEN_CALL_NAME.to_owned(),
+            code: 500,
+            message: "the token is not a valid HTTP header value".to_owned(),
+        };
+        let mut header = HeaderValue::from_str(&format!("Bearer {token}")).map_err(invalid)?;
         header.set_sensitive(true);
         Ok(Some(header))
     }

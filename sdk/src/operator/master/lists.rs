@@ -1,7 +1,7 @@
 //! List calls. Over gRPC the response is streamed in chunks or read in pages, which bounds the message size.
 
 use mezzo_access::AuthChannel;
-use tonic::{Code, Response as GrpcResponse, Status};
+use tonic::{Response as GrpcResponse, Status};
 
 use super::{Backend, Master};
 use crate::error::OperatorError;
@@ -33,7 +33,7 @@ impl Master {
     }
 
     /// Sends a query that returns a list, such as GET_TASKS, and merges the streamed chunks into one response. Uses an
-    /// ordinary non-streaming call over HTTP, or if the master is too old to stream lists.
+    /// ordinary non-streaming call over HTTP.
     pub(super) async fn list(&self, query: call::Type) -> Result<Response, OperatorError> {
         let Backend::Grpc(leader) = &self.backend else { return self.send_query(query).await };
         let call = Call { r#type: Some(query as i32), ..Default::default() };
@@ -50,7 +50,6 @@ impl Master {
         };
         match leader.call_operator(send).await {
             Ok(answer) => Ok(answer.into_inner()),
-            Err(status) if status.code() == Code::Unimplemented => self.send_query(query).await,
             Err(status) => Err(self.status_error(query.as_str_name(), status)),
         }
     }

@@ -1,10 +1,7 @@
 //! The masters' secret store. A Mezzo extension that requires gRPC.
 
 use bytes::Bytes;
-use http::{HeaderValue, StatusCode};
 use mezzo_access::AuthChannel;
-use tonic::Code;
-use tower::util::MapResponse;
 
 use super::Master;
 use super::leader::OnFailover;
@@ -18,7 +15,6 @@ use crate::v1::secrets::{
 };
 
 const CALL_NAME: &str = "a call on secrets";
-const OLD_MASTER: &str = "the leading master has no secret store; upgrade all masters";
 /// Number of names in one call, which keeps the request below the masters' size limit.
 const NAMES_PER_CALL: usize = 256;
 
@@ -73,8 +69,7 @@ impl Master {
         }
     }
 
-    /// Returns the version that a task in `role` would now receive for each `NAME` or `NAME@VERSION`. A master without
-    /// a secret store finds no version, and leaves all names to the agents.
+    /// Returns the version that a task in `role` would now receive for each `NAME` or `NAME@VERSION`.
     ///
     /// # Errors
     /// The master refuses the call or the connection is lost.
@@ -82,12 +77,8 @@ impl Master {
         let mut all = Found::default();
         for names in names.chunks(NAMES_PER_CALL) {
             let find = Find { role: role.to_owned(), names: names.to_vec() };
-            let found = match self.call_secrets(Kind::Find(find)).await {
-                Err(OperatorError::Refused { code: 501, .. }) => {
-                    Found { versions: vec![0; names.len()], agents_may_resolve: true }
-                }
-                response => self.required_field(CALL_NAME, "found", response?.found)?,
-            };
+            let response = self.call_secrets(Kind::Find(find)).await?;
+            let found = self.required_field(CALL_NAME, "found", response.found)?;
             all.versions.extend(found.versions);
             all.agents_may_resolve |= found.agents_may_resolve;
         }
@@ -114,12 +105,8 @@ impl Master {
     /// # Errors
     /// The master refuses the call or the connection is lost.
     pub async fn secrets_status(&self) -> Result<Status, OperatorError> {
-        match self.call_secrets(Kind::GetStatus(GetStatus {})).await {
-            Err(OperatorError::Refused { code: 501, message, .. }) => {
-                Ok(Status { problem: message, ..Status::default() })
-            }
-            response => self.required_field(CALL_NAME, "status", response?.status),
-        }
+        let status = self.call_secrets(Kind::GetStatus(GetStatus {})).await?.status;
+        self.required_field(CALL_NAME, "status", status)
     }
 
     /// Continues with the leader's key after the former key was lost. Earlier values stay unreadable.
@@ -139,23 +126,12 @@ impl Master {
         };
         let call = &Call { call: Some(kind) };
         let send = |channel: AuthChannel| async move {
-            let client = SecretsClient::new(MapResponse::new(channel, mark_unknown_service));
+            let client = SecretsClient::new(channel);
             client.max_decoding_message_size(MAX_MESSAGE_BYTES).invoke(call.clone()).await
         };
         match Box::pin(self.grpc(CALL_NAME)?.call(on_failover, send)).await {
             Ok(response) => Ok(response.into_inner()),
-            Err(status) if status.code() == Code::Unimplemented => {
-                Err(self.status_error(CALL_NAME, tonic::Status::unimplemented(OLD_MASTER)))
-            }
             Err(status) => Err(self.status_error(CALL_NAME, status)),
         }
     }
-}
-
-/// An older master answers with 404 and a text, which tonic would report as a malformed message.
-pub(super) fn mark_unknown_service<B>(mut response: http::Response<B>) -> http::Response<B> {
-    if response.status() == StatusCode::NOT_FOUND {
-        response.headers_mut().insert("grpc-status", HeaderValue::from(Code::Unimplemented as i32));
-    }
-    response
 }
