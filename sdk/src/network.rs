@@ -78,7 +78,7 @@ pub(crate) struct NetworkSettings {
 
 impl NetworkSettings {
     /// Returns the chosen network, or else the network that the other settings need.
-    pub(crate) fn selected(&self) -> Option<&str> {
+    fn selected(&self) -> Option<&str> {
         match &self.name {
             Some(name) => Some(name),
             None if self.has_cluster_settings() => Some(CLUSTER_NETWORK),

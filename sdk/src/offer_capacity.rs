@@ -19,7 +19,6 @@ pub struct OfferCapacity {
     remaining: Vec<v1::Resource>,
     /// The remaining resources that a task must request explicitly, such as persistent volumes.
     special: Vec<v1::Resource>,
-    lacks_cluster_network: bool,
     volume_drivers: Vec<String>,
 }
 
@@ -33,7 +32,6 @@ impl OfferCapacity {
             agent_id: offer.agent_id.clone(),
             remaining,
             special,
-            lacks_cluster_network: offer.lacks_cluster_network(),
             volume_drivers: offer.volume_drivers.clone(),
         }
     }
@@ -43,9 +41,6 @@ impl OfferCapacity {
     /// not fit.
     pub fn fit(&mut self, task: &Task) -> Option<v1::TaskInfo> {
         if task.volume_drivers().any(|driver| !self.volume_drivers.contains(driver)) {
-            return None;
-        }
-        if self.lacks_cluster_network && task.needs_cluster_network() {
             return None;
         }
         let demand = task.demand();

@@ -202,11 +202,6 @@ impl Task {
         self
     }
 
-    /// Ignores the alias `dcos`, which may name a CNI network.
-    pub(crate) fn needs_cluster_network(&self) -> bool {
-        self.network.selected() == Some(mezzo_types::CLUSTER_NETWORK)
-    }
-
     /// Adds a role whose tasks may connect. Other roles then cannot, including the task's own role. Without
     /// [`network`](Self::network), the task joins `cluster`; the master refuses other networks.
     pub fn allow_from(mut self, role: impl Into<String>) -> Self {

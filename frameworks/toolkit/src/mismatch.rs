@@ -39,10 +39,6 @@ pub enum Mismatch {
 }
 
 impl Mismatch {
-    /// The reason for declining an offer with `lacks_cluster_network`.
-    pub const NO_CLUSTER_NETWORK: Mismatch =
-        Mismatch::Policy("the network 'cluster' needs an upgrade of the agent");
-
     /// Returns the name of the reason in Marathon's `/v2/queue`.
     pub fn marathon_reason(&self) -> &'static str {
         match self {

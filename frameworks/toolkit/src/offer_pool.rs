@@ -25,7 +25,6 @@ pub struct OfferPool {
     agent: Arc<AgentProfile>,
     role: String,
     unavailability: Option<v1::Unavailability>,
-    lacks_cluster_network: bool,
     volume_drivers: Vec<String>,
     remaining: Resources,
     operations: Vec<Operation>,
@@ -43,7 +42,6 @@ impl OfferPool {
             agent: Arc::new(AgentProfile::of(offer)),
             role: role.unwrap_or(UNRESERVED_ROLE).to_owned(),
             unavailability: offer.unavailability,
-            lacks_cluster_network: offer.lacks_cluster_network(),
             volume_drivers: offer.volume_drivers.clone(),
             remaining: offer.resources.iter().flat_map(Resource::from_proto).collect(),
             operations: Vec::new(),
@@ -58,11 +56,6 @@ impl OfferPool {
 
     pub fn agent(&self) -> &Arc<AgentProfile> {
         &self.agent
-    }
-
-    /// Returns whether the agent is too old for the cluster network.
-    pub fn lacks_cluster_network(&self) -> bool {
-        self.lacks_cluster_network
     }
 
     /// Returns a mismatch unless the offer's role may use this driver of external volumes on the agent.

@@ -48,12 +48,8 @@ impl ProblemFilter {
         conditions.check(agent, network)
     }
 
-    /// Like [`check`](Self::check), but also excludes an agent that is too old for the task's network, or lacks a
-    /// volume driver.
+    /// Like [`check`](Self::check), but also excludes an agent that lacks a volume driver.
     pub(super) fn check_offer(&self, pool: &OfferPool) -> Option<Mismatch> {
-        if pool.lacks_cluster_network() && self.0.lock().network.joins_cluster() {
-            return Some(Mismatch::NO_CLUSTER_NETWORK);
-        }
         let missing =
             self.0.lock().drivers.iter().find_map(|driver| pool.check_volume_driver(driver));
         missing.or_else(|| self.check(&pool.agent().id))

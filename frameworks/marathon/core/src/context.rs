@@ -7,9 +7,7 @@ use mezzo_limits::Budget;
 use mezzo_marathon_model::{App, PathId, Timestamp};
 use mezzo_proto::v1::master::NetworkSettings;
 use mezzo_proto::v1::scheduler::Call;
-use mezzo_toolkit::{
-    AgentConditions, BackoffPolicy, Excess, Mismatch, Owner, PortRotation, Retries,
-};
+use mezzo_toolkit::{AgentConditions, BackoffPolicy, Excess, Owner, PortRotation, Retries};
 use mezzo_types::{AgentId, FrameworkId, IdSource, Now, TaskId};
 
 use crate::agents::Agents;
@@ -42,8 +40,6 @@ pub(crate) struct Context {
     pub region: Option<String>,
     /// The settings of the cluster network, unless it is off.
     pub network: Option<NetworkSettings>,
-    /// The agents whose last offer showed that they are too old for the cluster network.
-    pub agents_without_network: BTreeSet<AgentId>,
     pub ids: IdSource,
     pub store: Store,
     pub agents: Agents,
@@ -90,7 +86,6 @@ impl Context {
             kept: KeptVolumes::default(),
             kills: Kills::default(),
             network: None,
-            agents_without_network: BTreeSet::new(),
             ports: PortRotation::default(),
             releases: Releases::default(),
             returns: Returns::default(),
@@ -215,12 +210,6 @@ impl Context {
             self.timers.next_deadline(),
         ];
         deadlines.into_iter().flatten().min()
-    }
-
-    /// Returns the reason why an agent cannot run `app`, if the agent is too old for the app's network.
-    pub fn check_network_support(&self, app: &App, agent: &AgentId) -> Option<Mismatch> {
-        let is_too_old = self.uses_network(app) && self.agents_without_network.contains(agent);
-        is_too_old.then_some(Mismatch::NO_CLUSTER_NETWORK)
     }
 
     /// Returns whether `app` is on the cluster network. While that is off, its names can mean only a CNI network.

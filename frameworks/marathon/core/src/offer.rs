@@ -38,11 +38,6 @@ impl Offer {
     pub fn receive(message: v1::Offer, framework: FrameworkId, cx: &mut Context) -> Offer {
         let mut pool = OfferPool::new(&message);
         cx.ports.resume(&mut pool, cx.now);
-        if pool.lacks_cluster_network() {
-            cx.agents_without_network.insert(pool.agent().id.clone());
-        } else {
-            cx.agents_without_network.remove(&pool.agent().id);
-        }
         let owners = pool.owners(&framework);
         let mut owners = Vec::from_iter(owners.iter().filter_map(|owner| InstanceId::parse(owner)));
         cx.releases.observe(cx.now, &pool, &owners, &mut cx.store, &mut cx.roles);

@@ -73,7 +73,6 @@ impl Scheduler {
 
     pub(super) fn agent_removed(&mut self, agent: &AgentId) {
         self.cx.returns.agent_lost(agent);
-        self.cx.agents_without_network.remove(agent);
         self.queue.forget_agent(agent);
         self.review_demands();
         self.for_instances_on(agent, Workload::agent_lost);

@@ -112,9 +112,6 @@ impl Workload {
             statement.exclude_agents(self.instances.occupancy().agents());
         }
         statement.exclude_agents(cx.conditions.excluded_agents(&app.task_network()));
-        if cx.uses_network(app) {
-            statement.exclude_agents(&cx.agents_without_network);
-        }
         statement.exclude_agents(rejections.agents_without_driver());
         statement.avoid_maintenance(cx.config.maintenance_lead);
         if !app.may_leave_region() {

@@ -168,9 +168,6 @@ impl Workload {
         offer: &mut Offer,
         cx: &mut Context,
     ) -> Result<(), Vec<Mismatch>> {
-        if let Some(mismatch) = cx.check_network_support(attempt.app, &offer.agent().id) {
-            return Err(vec![mismatch]);
-        }
         if let Some(mismatch) = check_external_volumes(attempt.app, offer, cx) {
             return Err(vec![mismatch]);
         }
@@ -282,7 +279,6 @@ impl Workload {
             && cx.has_room_for_launch(&attempt.app.role)
             && !cx.is_evacuating(agent)
             && self.failed_starts.penalty(agent, cx.now) == 0
-            && cx.check_network_support(attempt.app, agent).is_none()
             && check_external_volumes(attempt.app, offer, cx).is_none()
             && self.check_agent_itself(attempt, offer, cx).is_empty()
     }

@@ -52,8 +52,6 @@ pub struct Cluster {
     /// Events on their way to the scheduler.
     pub events: VecDeque<Input>,
     pub is_suppressed: bool,
-    /// True if all agents are too old for the cluster network.
-    pub lacks_cluster_network: bool,
     pub declined_drains: usize,
     pub demands: Vec<Demand>,
     /// The quota limit of the role, which cuts each offer.
@@ -298,7 +296,6 @@ impl Cluster {
                 attributes: vec![v1::Attribute { name, r#type, text, ..Default::default() }],
                 resources: resources.to_proto(),
                 domain: agent.region.map(domain),
-                lacks_cluster_network: Some(self.lacks_cluster_network),
                 volume_drivers: Vec::from_iter((!agent.lacks_driver).then(|| "ebs".to_owned())),
                 allocation_info: Some(v1::resource::AllocationInfo { role: Some(ROLE.to_owned()) }),
                 ..Default::default()

@@ -167,20 +167,6 @@ fn network_that_is_off_refuses_only_new_members() {
 }
 
 #[test]
-fn app_waits_for_an_agent_with_the_network() {
-    let mut world = World::new(1);
-    world.cluster.lacks_cluster_network = true;
-    enable(&mut world);
-    world.put(&[on_cluster("/shop/db", 1), app("/plain", 1, json!({}))]);
-    world.run(5.0);
-    assert!(world.explain("/shop/db").contains("needs an upgrade of the agent"));
-    assert_eq!((world.ids("/shop/db").len(), world.ids("/plain").len()), (0, 1));
-    world.cluster.lacks_cluster_network = false;
-    world.run(40.0);
-    assert_eq!(world.ids("/shop/db").len(), 1);
-}
-
-#[test]
 fn plan_warns_of_changes_that_cut_off_clients() {
     let world = running(&[on_cluster("/shop/db", 0)]);
     let udp = json!({"type": "MESOS", "portMappings": [{"protocol": "udp"}]});
