@@ -13,7 +13,6 @@ use mezzo_limits::Budget;
 use mezzo_marathon_model::certificates::CertificateUpdate;
 use mezzo_marathon_model::routing::{CONFIRMATION, GREETING, KEEP_ALIVE, Update};
 use mezzo_marathon_model::{PathId, Timestamp};
-use mezzo_scheduler_shell::STANDBY;
 use serde_json::json;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::timeout;
@@ -124,12 +123,6 @@ impl Subscribers {
 
     pub(crate) fn want_events(&self) -> bool {
         self.all.iter().any(|subscriber| matches!(subscriber.topic, Topic::Events(_)))
-    }
-
-    /// Returns whether a standby of an earlier release follows this leader. Its router may serve without reporting.
-    pub(super) fn has_outdated_standby(&self) -> bool {
-        let mut followers = self.all.iter().filter(|stream| stream.topic == Topic::Endpoints);
-        followers.any(|stream| stream.caller.name() == Some(STANDBY))
     }
 
     pub(super) fn send_event(&self, event: Notification, time: Timestamp) {

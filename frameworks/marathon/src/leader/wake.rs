@@ -29,8 +29,7 @@ impl State {
     pub(super) fn read_requests(&mut self, id: PathId) {
         self.update_wake_state(&id);
         let backends = |app: &PathId| self.count_backends(app);
-        let mut load = self.node.routers.read(|fleet| fleet.load(Instant::now(), &id, backends));
-        load.is_complete &= !self.subscribers.has_outdated_standby();
+        let load = self.node.routers.read(|fleet| fleet.load(Instant::now(), &id, backends));
         self.core.handle(self.now(), Input::Requests(id, load));
     }
 

@@ -26,7 +26,7 @@ impl History {
         let current = elapsed.as_secs() / INTERVAL_SECS;
         let mut added = Interval { traffic: change.traffic, latencies: change.latencies };
         if added.responses() == 0.0 {
-            // An older router does not count its responses, so its times would inflate the mean.
+            // Times without a counted response would inflate the mean.
             added.traffic.latency_micros = 0;
         }
         match self.0.back_mut() {
@@ -120,9 +120,9 @@ mod tests {
         let mut routes = [History::default(), History::default()];
         routes[0].record(after(0), &responses(90, 1));
         routes[1].record(after(0), &responses(10, 91));
-        let of_old_router =
+        let without_responses =
             RouteTraffic { latencies: LatencyCounts::default(), ..responses(5, 900) };
-        routes[1].record(after(0), &of_old_router);
+        routes[1].record(after(0), &without_responses);
         routes[1].record(after(2), &responses(1, 1));
         let busy =
             TrafficSample { requests: 105, errors: 0, mean_ms: Some(10.0), p95_ms: Some(75.0) };

@@ -31,7 +31,7 @@ fn merge(apps: impl Iterator<Item = Endpoints>) -> Vec<Rule> {
     let mut suspects = BTreeSet::new();
     for app in apps {
         suspects.extend(app.suspects);
-        for mut rule in app.rules.unwrap_or_default() {
+        for mut rule in app.rules {
             let backends = std::mem::take(&mut rule.backends);
             rules.entry(rule.key.clone()).or_insert(rule).backends.extend(backends);
         }

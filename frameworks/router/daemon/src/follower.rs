@@ -1,15 +1,14 @@
 //! Follows the leader's stream of routes and certificates.
 
 use std::convert::Infallible;
-use std::pin::pin;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use mezzo_access::Identity;
 use mezzo_marathon_model::certificates::{CertificateFeed, CertificateSet};
-use mezzo_marathon_model::routing::{CONFIRMATION, GREETING, ROUTER_STREAM, Update};
+use mezzo_marathon_model::routing::{CONFIRMATION, ROUTER_STREAM, Update};
 use mezzo_telemetry::chain;
-use tokio::time::{Instant, interval, sleep};
+use tokio::time::{Instant, sleep};
 
 use crate::leader::{FollowError, Leader};
 use crate::node::Node;
@@ -21,10 +20,6 @@ const PAUSE_MAX: Duration = Duration::from_millis(500);
 
 /// Minimum time between two warnings about the same outage.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
-
-/// Interval at which a router confirms its routes itself. A leader of an earlier release sends no confirmations, so its
-/// open stream must suffice.
-const OWN_CONFIRMATION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Follows one leader after the other.
 pub(crate) async fn follow(node: &Node, locator: &Locator, identity: &Identity) -> Infallible {
@@ -61,16 +56,8 @@ async fn follow_until_replaced(
 async fn read_stream(node: &Node, leader: &Leader) -> Result<Infallible, FollowError> {
     let mut lines = leader.subscribe(ROUTER_STREAM).await?;
     let mut stream = Stream::begin(node, leader);
-    let mut own_confirmations = interval(OWN_CONFIRMATION_INTERVAL);
     loop {
-        let confirms_itself = !stream.leader_confirms && node.leader.borrow().is_some();
-        let mut reading = pin!(lines.read());
-        let line = loop {
-            tokio::select! {
-                line = &mut reading => break line?,
-                _ = own_confirmations.tick(), if confirms_itself => node.router.confirm(),
-            }
-        };
+        let line = lines.read().await?;
         stream.handle_line(&line)?;
     }
 }
@@ -83,20 +70,17 @@ struct Stream<'a> {
     feed: Option<CertificateFeed>,
     /// The leader's certificates, if the router has refused any of them.
     refused: Option<CertificateSet>,
-    leader_confirms: bool,
 }
 
 impl<'a> Stream<'a> {
     fn begin(node: &'a Node, leader: &'a Leader) -> Self {
         node.routes.lock().begin_snapshot();
-        Stream { node, leader, feed: None, refused: None, leader_confirms: false }
+        Stream { node, leader, feed: None, refused: None }
     }
 
     fn handle_line(&mut self, line: &str) -> Result<(), FollowError> {
         if let Some(event) = line.strip_prefix("data: ") {
             self.apply(serde_json::from_str(event).map_err(|_| FollowError::InvalidEvent)?);
-        } else if line == GREETING {
-            self.leader_confirms = true;
         } else if line == CONFIRMATION {
             self.node.router.confirm();
             // A router whose clock is behind refuses a new certificate only for a while.

@@ -81,7 +81,6 @@ pub(crate) async fn keep_sending(node: &Node, leader: &Leader) -> Infallible {
             () = node.router.demanded() => {}
             () = sleep(REPORT_INTERVAL) => {}
         }
-        // A leader of an earlier release accepts no reports.
         if let Err(error) = send(leader, &mut connection, next_report(node)).await {
             tracing::debug!(error = %chain(&error), "could not report to the app scheduler");
         }

@@ -75,7 +75,7 @@ impl Routes {
         match update {
             Update::App(app) => {
                 let suspects = app.suspects.clone();
-                self.set(&app.id, AppRoutes { rules: app.all_rules(), suspects, wake: app.wake });
+                self.set(&app.id, AppRoutes { rules: app.rules.clone(), suspects, wake: app.wake });
             }
             Update::Removed { id } => self.set(id, AppRoutes::default()),
             Update::Synced => self.finish_snapshot(),

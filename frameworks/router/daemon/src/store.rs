@@ -147,7 +147,7 @@ mod tests {
 
     use super::*;
 
-    /// A file of the first release that stored routes.
+    /// A file that 0.2 can read and write.
     const SAMPLE: &str = r#"{
         "apps": { "/web": { "suspects": ["a:1"], "rules": [
             { "host": "web", "path": "/api", "protocol": "https", "timeout": 5, "backends": ["a:1"] },

@@ -38,7 +38,7 @@ pub struct Report {
     pub problems: Vec<RouteProblem>,
     /// The traffic since the previous report, without the idle routes. Each entry wakes the apps of its route.
     pub traffic: Vec<RouteTraffic>,
-    /// False for a router of an earlier release, which neither holds requests nor reports open requests.
+    /// Always true. Without this field, a leader of 0.2 would let no app fall asleep.
     pub holds_requests: bool,
 }
 

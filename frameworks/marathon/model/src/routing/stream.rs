@@ -10,13 +10,13 @@ use crate::{PathId, RouteKey, RouteProtocol, Seconds};
 
 /// Path of the stream of [`Update`]s.
 pub const ENDPOINTS_PATH: &str = "/mezzo/v1/endpoints";
-/// Path and query of the stream for routers, which has all apps and [`Checkpoint`]s. Earlier releases ignore the query.
+/// Path and query of the stream for routers, which has all apps and [`Checkpoint`]s.
 pub const ROUTER_STREAM: &str = "/mezzo/v1/endpoints?router=true";
 
 /// The line by which the leader confirms, after each renewal of its lease, that the updates so far are current. It is
-/// a comment, because older routers reject unknown types of events.
+/// a comment, which other load balancers ignore.
 pub const CONFIRMATION: &str = ": current";
-/// The first line of the stream, which tells a router that the leader is new enough to send confirmations.
+/// The first line of the stream. Without it, a router of 0.2 would confirm its routes itself.
 pub const GREETING: &str = ": confirmations follow";
 
 /// Interval of the empty lines that keep proxies from closing a quiet stream.
@@ -69,11 +69,11 @@ pub struct Checkpoint {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Endpoints {
     pub id: PathId,
-    /// The backends by host name, only of the HTTP routes without a path. Routers of earlier releases read this field,
-    /// and would serve any other route without TLS and for all paths.
+    /// The backends by host name, only of the HTTP routes without a path. Other load balancers read
+    /// this field, and a router of 0.2 refuses an event without it.
     pub routes: BTreeMap<String, Vec<String>>,
-    /// The routes of all kinds. `None` if the leader has an earlier release; see [`all_rules`](Self::all_rules).
-    pub rules: Option<Vec<Rule>>,
+    /// The routes of all kinds.
+    pub rules: Vec<Rule>,
     /// The backends whose agents do not answer.
     #[serde(default)]
     pub suspects: BTreeSet<String>,
@@ -112,22 +112,11 @@ impl Endpoints {
         Endpoints {
             id,
             routes,
-            rules: Some(rules),
+            rules,
             suspects: BTreeSet::new(),
             wake: None,
             instances: Vec::new(),
         }
-    }
-
-    /// Returns the routes of the app, whichever release the leader has.
-    pub fn all_rules(&self) -> Vec<Rule> {
-        let plain = self.routes.iter().map(|(host, backends)| Rule {
-            key: RouteKey::Http { host: host.clone(), path: String::new() },
-            protocol: RouteProtocol::Http,
-            timeout: None,
-            backends: backends.clone(),
-        });
-        self.rules.clone().unwrap_or_else(|| plain.collect())
     }
 }
 
@@ -172,15 +161,12 @@ mod tests {
     }
 
     #[test]
-    fn reads_events_of_older_and_newer_leaders() {
-        let instance = json!({ "taskId": "a", "addresses": [], "ready": true, "draining": false });
-        let older = json!({ "id": "/web", "routes": { "web": ["a:1"] }, "instances": [instance] });
-        assert_eq!(from_value::<Endpoints>(older).unwrap().all_rules(), [rule("web")]);
+    fn accepts_unknown_events_of_newer_leaders() {
         assert!(matches!(from_value(json!({ "type": "new", "id": 1 })), Ok(Update::Unknown)));
     }
 
     #[test]
-    fn shows_older_routers_only_plain_routes_of_whole_hosts() {
+    fn routes_lists_only_plain_routes_of_whole_hosts() {
         let rules = ["web", "api/v1", "https://shop", "grpc://rpc", "tcp://:1"].map(rule);
         let update = Update::App(Endpoints::new("/web".parse().unwrap(), rules.into()));
         assert_eq!(json!(update)["routes"], json!({ "web": ["a:1"] }));

@@ -58,7 +58,7 @@ impl Fleet {
         let routers = self.latest_processes(now);
         self.gathered_at.is_none_or(|time| time <= now)
             && !routers.is_empty()
-            && routers.iter().all(|process| process.is_live(now) && process.report.holds_requests)
+            && routers.iter().all(|process| process.is_live(now))
     }
 }
 
@@ -89,24 +89,21 @@ mod tests {
             process,
             router: RouterInfo { name: process.to_string(), ..RouterInfo::default() },
             traffic: Vec::from_iter(traffic),
-            holds_requests: true,
             ..Report::default()
         }
     }
 
     #[test]
-    fn load_is_incomplete_while_a_router_is_missing_outdated_or_silent() {
+    fn load_is_incomplete_while_a_router_is_missing_or_silent() {
         let start = Instant::now();
         let mut fleet = Fleet::new(start, 1, true);
         assert!(!fleet.is_complete(start + SILENCE_MAX));
         fleet.record(start, None, report(1, None));
         assert!(!fleet.is_complete(start), "further routers may still find this leader");
         let now = start + SILENCE_MAX;
-        for (report, is_complete) in [
-            (report(2, None), false),
-            (Report { holds_requests: false, ..report(1, None) }, false),
-            (Report { process: 3, ..report(1, None) }, true),
-        ] {
+        for (report, is_complete) in
+            [(report(2, None), false), (Report { process: 3, ..report(1, None) }, true)]
+        {
             fleet.record(now, None, report);
             assert_eq!(fleet.is_complete(now), is_complete);
         }
