@@ -102,7 +102,7 @@ pub(crate) fn servers(
         interval_seconds: Some(CHECK_INTERVAL_SECONDS),
         ..Default::default()
     };
-    let command = v1::CommandInfo { uris: copied_downloads(setup), ..runner("server", &kind.run) };
+    let command = runner("server", &kind.run);
     let info =
         v1::TaskInfo { check: Some(check), kill_policy, ..task(node.name.clone(), command, setup) };
     let server =
@@ -127,10 +127,9 @@ fn group_bytes(kind: &NodeType, setup: &Setup) -> usize {
     let entries = setup.env.iter().chain(&setup.files);
     let repeated: usize = entries.map(|(name, text)| ENTRY_BYTES + name.len() + text.len()).sum();
     let downloads: usize = setup.software.uris.iter().map(|uri| ENTRY_BYTES + uri.len()).sum();
-    (1 + kind.sidecars.len()) * (RUNNER.len() + repeated + downloads) + downloads
+    (1 + kind.sidecars.len()) * (RUNNER.len() + repeated + downloads)
 }
 
-/// Returns a hook. On agents that cannot share software, it uses the copy of the node's server if it can.
 pub(crate) fn hook(
     node: &Node,
     name: &str,
@@ -138,11 +137,7 @@ pub(crate) fn hook(
     sizes: &Sizes,
     setup: &Setup,
 ) -> Blueprint {
-    let command = if node.pod.is_some() && spec.software.is_none() {
-        runner("hook", &spec.run)
-    } else {
-        v1::CommandInfo { uris: copied_downloads(setup), ..runner("standalone-hook", &spec.run) }
-    };
+    let command = runner("hook", &spec.run);
     let max_completion_time = Some(duration(spec.timeout.map_or(TIMEOUT, |timeout| timeout.0)));
     let info = v1::TaskInfo {
         max_completion_time,
@@ -184,16 +179,6 @@ fn downloads(setup: &Setup) -> Vec<v1::command_info::Uri> {
         ..Default::default()
     };
     setup.software.uris.iter().map(download).collect()
-}
-
-/// Returns the downloads for agents of earlier versions, which ignore `shared_uris`.
-fn copied_downloads(setup: &Setup) -> Vec<v1::command_info::Uri> {
-    let mut uris = downloads(setup);
-    for uri in &mut uris {
-        let name = uri.value.split(['#', '?']).next().and_then(|path| path.rsplit('/').next());
-        uri.output_file = name.map(|name| format!("software/{name}"));
-    }
-    uris
 }
 
 /// Passes all files and variables as secrets, which neither the API nor the sandbox reveals.

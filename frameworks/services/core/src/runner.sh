@@ -71,33 +71,11 @@ pem_gate() {
   [[ $OPERATION != restart || ! -e $CONF/$1 ]] || pem_key "$1" >/dev/null
 }
 
-# The agent unpacks archives into the sandbox itself.
-_collect_software() {
-  local directory
-  mkdir -p software
-  for directory in */; do
-    [[ $directory =~ ^(conf|data|package|pod|software|uses)/$ ]] || mv "$directory" software
-  done
-}
-
-# Sets $SOFTWARE up if the agent has not mounted it: the package has no downloads, or an agent of an earlier version
-# has copied them. The server then passes its copy to the other tasks of its pod.
-_install_software() {
-  if [[ -d $SOFTWARE ]]; then
-    # The hooks of a later package without downloads wait for this directory.
-    [[ $_role != server ]] || mkdir -p pod/software
-    return
-  fi
-  SOFTWARE=$PWD/pod/software
-  case $_role in
-    server) _collect_software && mv software pod/incomplete && mv pod/incomplete "$SOFTWARE" ;;
-    standalone-hook)
-      _collect_software
-      SOFTWARE=$PWD/software
-      trap 'rm -rf "$SOFTWARE"' EXIT
-      ;;
-    *) until [[ -d $SOFTWARE ]]; do sleep 0.1; done ;;
-  esac
+_prepare_software() {
+  # The agent mounts nothing for a package without downloads.
+  [[ -d $SOFTWARE ]] || mkdir -p "$SOFTWARE"
+  # For such a package, the hooks that a scheduler of 0.2 starts wait for this directory.
+  [[ $_role != server ]] || mkdir -p pod/software
 }
 
 _run() {
@@ -129,5 +107,5 @@ _run_hook() {
 }
 
 _role=$1 _command=$2
-_install_software
+_prepare_software
 if [[ $_role == *hook ]]; then _run_hook; else _run; fi
