@@ -15,7 +15,7 @@ use mezzo_sdk::v1::secrets::{KeyState, Status};
 use mezzo_services_core::{SERVICE_PREFIX, Scheduler};
 use tokio::time::{Instant, timeout};
 
-/// Interval of checks while the masters are being upgraded or have a wrong key. No event reports the end of either.
+/// Interval of checks while the masters' key is unknown or wrong. No event reports the end of either.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum time for which asking for the key delays a round.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);

@@ -181,7 +181,6 @@ impl Connection {
             return;
         }
         if list.demands.iter().any(|demand| demand.constraints.is_some()) {
-            // An older master answers 501, because it does not know the call.
             let answer = self.calls.call(call.clone()).await;
             let Err(error @ CallError::Refused { code: 400 | 413, .. }) = answer else { return };
             tracing::warn!(role = list.role, %error, "stating demands without their constraints");

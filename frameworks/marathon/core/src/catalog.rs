@@ -171,7 +171,7 @@ impl Catalog {
         for (id, transition) in &plan.apps {
             changed_groups.extend(id.ancestors());
             cx.changed_endpoints.insert(id.clone());
-            // Apps of an earlier release may wait for a VIP that this app gives up.
+            // A stored app of another group may wait for a VIP that this app gives up.
             for vip in transition.old.iter().flat_map(|old| old.vips()) {
                 cx.changed_endpoints.extend(self.claims.apps_with_vip(&vip.host).cloned());
             }

@@ -341,7 +341,7 @@ impl InstanceRecord {
     pub fn restore(self, versions: &mut VersionCache) -> Result<Instance, RestoreError> {
         let app = versions.get(&self.id.app, self.version)?;
         let mut disks = self.disks;
-        // Older records are from a time when volumes could not grow.
+        // A record that names no disks has the volumes of its definition.
         if disks.is_empty() {
             disks.extend(app.persistent_volumes().map(|(name, volume)| OwnedVolume {
                 name: name.clone(),

@@ -170,7 +170,7 @@ impl PlanRecord {
         for (id, versions) in apps {
             let apps =
                 versions.map(|version| version.map(|version| cache.get(&id, version)).transpose());
-            // Older records name no restored versions.
+            // The record of a rollback may lack `restores`, which has a default.
             let restores = match restores.get(&id) {
                 None if reverts.is_some() => Some(version),
                 named => named.copied(),

@@ -256,7 +256,7 @@ impl Scheduler {
         for workload in self.workloads.iter_mut() {
             workload.reconcile(&mut self.cx);
         }
-        // A master of an earlier release would never end the conditions.
+        // The conditions belong to the previous subscription.
         self.apply_conditions(&AgentConditions { reset: Some(true), conditions: Vec::new() });
     }
 

@@ -99,7 +99,7 @@ pub struct App {
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub secrets: BTreeMap<String, Secret>,
     /// The versions that tasks receive, by the name of the stored secret. Only the scheduler sets this field. It is not
-    /// below `mezzo`, because older clients and schedulers refuse unknown fields there.
+    /// below `mezzo`, because 0.2 stores and reads it here.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub secret_versions: BTreeMap<String, u64>,

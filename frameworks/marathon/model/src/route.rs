@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn stores_plain_route_as_earlier_releases_do() {
+    fn stores_plain_route_without_default_fields() {
         let stored = serde_json::to_string(&"web".parse::<Route>().unwrap()).unwrap();
         assert_eq!(stored, r#"{"host":"web","portIndex":0}"#);
     }

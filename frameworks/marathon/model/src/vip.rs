@@ -46,7 +46,7 @@ pub struct VipLabel<'a> {
     pub port_index: usize,
     pub key: &'a str,
     pub value: &'a str,
-    /// An error is possible in a stored app too, because earlier releases ignored these labels.
+    /// An error is possible in a stored app too, because loading an app does not check these labels.
     pub vip: Result<Vip, VipError>,
 }
 

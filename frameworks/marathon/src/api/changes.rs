@@ -102,7 +102,7 @@ fn scheduler(state: &State) -> Option<Caller> {
 /// Checks that the caller may run `app`, and that the master will let the scheduler run it.
 pub(super) fn check_run(state: &State, call: &Call, app: &App) -> Result<(), ApiError> {
     call.caller.check_services(app)?;
-    // An earlier version may have stored an app that is too large to translate. It can be scaled down, but never starts.
+    // A stored app may be too large to translate. It can be scaled down, but never starts.
     if app.check_expansion().is_err() {
         return Ok(call.caller.check(Action::RegisterFrameworks, Some(&app.role))?);
     }

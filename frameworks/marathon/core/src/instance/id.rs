@@ -33,7 +33,7 @@ impl InstanceId {
         InstanceId { app, uuid }
     }
 
-    /// Returns the index with which the instance was created. The ids of older versions have no index.
+    /// Returns the index with which the instance was created. A stored id may have no index.
     pub(crate) fn first_index(&self) -> Option<u32> {
         if self.uuid.0[VERSION_BYTE] >> 4 != CUSTOM_VERSION {
             return None;

@@ -20,7 +20,7 @@ enum DnsNameError {
 pub(super) fn check(draft: &Draft) -> Result<(), Invalid> {
     let mut errors = Invalid::default();
     for app in draft.apps.values().flatten() {
-        // A rollback must be able to bring back an app that an earlier release has accepted.
+        // A rollback must be able to bring back a stored app that breaks these rules.
         if !draft.restores.contains_key(&app.id) {
             errors.include(check_dns_names(draft, app));
         }

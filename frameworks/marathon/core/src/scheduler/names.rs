@@ -141,7 +141,7 @@ impl Scheduler {
         if !self.has_cluster_network() {
             return Some(NETWORK_IS_OFF);
         }
-        // Earlier releases let several groups store the same label.
+        // The stored apps of several groups may have the same label.
         let first = self.catalog.claims().apps_with_vip(host).next()?;
         (first.parent() != app.id.parent()).then_some("another group has this VIP; rename it")
     }

@@ -15,7 +15,7 @@ fn fill(world: &mut World, numbered: impl Fn(usize) -> Value) -> Error {
     (0..1000).find_map(|number| try_put(world, &[numbered(number)]).err()).unwrap()
 }
 
-/// Gives each stored version of an app 100 references to a long secret, as an earlier release would have accepted.
+/// Gives each stored version of an app 100 references to a long secret, which the limits would refuse.
 fn inflate_stored_versions(world: &mut World) {
     for (_, record) in world.records.iter_mut().filter(|(key, _)| key.starts_with("version:")) {
         let mut version: Value = serde_json::from_slice(record).unwrap();

@@ -19,8 +19,8 @@ impl App {
     /// Checks that the tasks of an instance are small enough to be built. The work is proportional to the definition.
     ///
     /// # Errors
-    /// The repeated parts are too large. [`validate`](Self::validate) refuses such a definition, but an earlier version
-    /// may have stored it.
+    /// The repeated parts are too large. [`validate`](Self::validate) refuses such a definition, but loading a stored
+    /// definition does not.
     pub fn check_expansion(&self) -> Result<(), SizeError> {
         let bytes = if self.is_pod() { pod_bytes(self) } else { app_bytes(self) };
         let part = "the variables, labels and volumes of all containers, with a secret's source for each reference,";
