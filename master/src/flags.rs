@@ -12,7 +12,9 @@ use std::time::Duration;
 
 use mezzo_access::IdentityFlags;
 use mezzo_http_server::{PEER_TIMEOUT_MIN, PageFlags, PageRules};
-use mezzo_master_core::{CallRates, Config, FIRST_FORMAT, NEWEST_FORMAT, RateLimit, Refusal};
+use mezzo_master_core::{
+    CallRates, Config, NEWEST_FORMAT, OLDEST_FORMAT, OLDEST_RELEASE, RateLimit, Refusal,
+};
 use mezzo_proto::v1;
 use mezzo_replicated_log::Campaigns;
 use mezzo_types::{
@@ -91,7 +93,7 @@ pub struct Flags {
 
     /// Highest registry format to write. Set it to keep a downgrade possible; the limit holds until it is
     /// removed from every master [default: the newest format]
-    #[arg(long, alias = "cluster_format_max", value_name = "N", value_parser = clap::value_parser!(u32).range(i64::from(FIRST_FORMAT)..=i64::from(NEWEST_FORMAT)))]
+    #[arg(long, alias = "cluster_format_max", value_name = "N", value_parser = cluster_format)]
     #[arg(help_heading = "High availability")]
     pub cluster_format_max: Option<u32>,
 
@@ -332,6 +334,17 @@ pub fn master_address(text: &str) -> Result<String, Refusal> {
     if has_port && is_plain { Ok(text.to_owned()) } else { Err(malformed()) }
 }
 
+fn cluster_format(text: &str) -> Result<u32, String> {
+    match text.parse::<u32>() {
+        Ok(format) if format < OLDEST_FORMAT => Err(format!(
+            "must be at least {OLDEST_FORMAT}; if the cluster is held at an older format, first \
+             run Mezzo {OLDEST_RELEASE} on all masters, without this setting"
+        )),
+        Ok(format) if format <= NEWEST_FORMAT => Ok(format),
+        _ => Err(format!("must be a registry format of at most {NEWEST_FORMAT}")),
+    }
+}
+
 fn peer_timeout(text: &str) -> Result<Duration, String> {
     match parse_duration(text).map_err(|error| error.to_string())? {
         time if time < PEER_TIMEOUT_MIN => {
@@ -384,6 +397,14 @@ mod tests {
         for bad in ["", "1", "/1secs", "x/1secs", "0/1secs", "1/", "1/0secs", "-1/1secs", "1/5"] {
             assert!(rate_limit(bad).is_err(), "{bad}");
         }
+    }
+
+    #[test]
+    fn cluster_format_must_be_supported() {
+        let parse = |format: u32| cluster_format(&format.to_string());
+        assert_eq!(parse(OLDEST_FORMAT), Ok(OLDEST_FORMAT));
+        assert!(parse(OLDEST_FORMAT - 1).unwrap_err().contains("first run Mezzo"));
+        assert!(parse(NEWEST_FORMAT + 1).unwrap_err().contains("at most"));
     }
 
     #[test]

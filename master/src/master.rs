@@ -33,6 +33,7 @@ use crate::flags::access::Access;
 use crate::flags::{Election, Flags};
 use crate::leader::leadership::{AbortOnDrop, Leadership, SharedState, master_info};
 use crate::metrics;
+use crate::registry::oldest_format;
 use crate::registry::replica::{Replica, ReplicaError};
 use crate::registry::standby::Standby;
 use crate::registry::store::{RegistryError, RegistryStore, store_path};
@@ -208,6 +209,8 @@ async fn start_and_serve(
         return Err(MasterError::RegistryLost(flags.work_dir.clone()));
     }
     let registry_error = |source| MasterError::Registry { path: flags.work_dir.clone(), source };
+    oldest_format::check_store(&flags.work_dir)
+        .map_err(|too_old| registry_error(RegistryError::TooOld(too_old)))?;
     let store = RegistryStore::open_up_to(&flags.work_dir, flags.format());
     let store = store.map_err(registry_error)?;
     let disk_store = store.store().clone();

@@ -139,9 +139,7 @@ impl Masters {
     pub(crate) fn announced_records(&self) -> Vec<MasterRecord> {
         let announcements = self.announcements.borrow();
         let others = announcements.iter().map(|(node_id, encoded)| {
-            // A master of Mezzo's first release sends no bytes, and empty input decodes as an empty `MasterRecord`.
-            // Return that record too: if a master was downgraded to the first release, the empty record must replace
-            // the release and format that the registry has stored for that master.
+            // An unreadable record has format 0, and so prevents a raise of the cluster's format.
             let record = MasterRecord::decode(&**encoded).unwrap_or_default();
             MasterRecord { node_id: *node_id, ..record }
         });

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use mezzo_access::{Identity, ServerKind};
 use mezzo_discovery::LEADER_METADATA;
+use mezzo_master_core::{TooOld, check_supported};
 use mezzo_proto::storage::v1::MasterRecord;
 use mezzo_proto::v1::master::masters_client::MastersClient;
 use mezzo_proto::v1::master::{
@@ -29,6 +30,8 @@ pub(crate) enum JoinError {
     LeaderUnreachable { masters: String, last: String },
     #[error("the master at {master} refused the request to join: {message}")]
     Refused { master: String, message: String },
+    #[error(transparent)]
+    TooOld(TooOld),
     #[error(
         "this master (node id {node_id}) was removed from the cluster; delete its work directory \
          and join again, which loses only this master's outdated copy of the registry"
@@ -142,6 +145,13 @@ async fn try_join(
         .map_err(|error| Status::unavailable(mezzo_telemetry::chain(&error).to_string()))?;
     let mut client = MastersClient::new(identity.wrap(channel));
     let Some(stored) = stored else {
+        // A failure of this call needs no handling, because the next call fails for the same cause.
+        if let Ok(cluster) = client.list(ListMastersRequest {}).await
+            && let Err(too_old) = check_supported(cluster.get_ref().format)
+        {
+            return Ok(Err(JoinError::TooOld(too_old)));
+        }
+
         let MasterRecord { address, release, format, .. } = own_record.clone();
         let request = AddMasterRequest { address, release, format };
         let added = client.add(request).await?.into_inner();

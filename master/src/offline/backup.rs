@@ -10,11 +10,12 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 
 use mezzo_clock::Clock;
-use mezzo_store::{FamilyContents, ReadError, SalvageError, Store};
+use mezzo_store::{FamilyContents, ReadError, Store};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::offline::store_contents::StoreContents;
+use crate::registry::oldest_format::StoreError;
 use crate::registry::store::{APPLIED_KEY, META, REGISTRY, STATE, cluster_id};
 
 /// File format version. Increase it if an older release could not read the file or its records.
@@ -29,7 +30,7 @@ const END_MARKER: u8 = 0xff;
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
     #[error("could not read the master's store")]
-    ReadStore(#[source] SalvageError),
+    ReadStore(#[source] StoreError),
     #[error("cannot back up, because the master's records are damaged: {fault}")]
     Damaged { fault: String },
     #[error("could not read the registry for the backup")]
@@ -135,7 +136,7 @@ fn header(
     }
     let made_unix_s = Clock::start().now().unix_ns / 1_000_000_000;
     let mut families = REGISTRY.map(str::to_owned).to_vec();
-    // Without state of frameworks, a backup is the same as in earlier releases.
+    // Format 1 of the file lists this column family only if it has records.
     families.pop_if(|family| family == STATE && !has_state);
     Ok(BackupHeader { mezzo_backup: FORMAT, cluster_id, index, term, made_unix_s, families })
 }

@@ -9,19 +9,20 @@ use std::path::{Path, PathBuf};
 use mezzo_clock::Clock;
 use mezzo_proto::storage::v1::Counters;
 use mezzo_replicated_log::{FAMILIES, Inspection, force_new_group};
-use mezzo_store::{RepairReport, SalvageError};
+use mezzo_store::RepairReport;
 use prost::Message;
 
 use crate::offline::fresh_ids::FreshIds;
 use crate::offline::peers::{StoredMembership, describe_master};
 use crate::offline::repair::RepairedStore;
+use crate::registry::oldest_format::StoreError;
 use crate::registry::store::{APPLIED_KEY, COUNTERS_KEY, MASTERS, META, layout};
 
 /// Reason why the recovery failed. The store is unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoveryError {
     #[error("could not read or replace the master's store")]
-    Store(#[source] SalvageError),
+    Store(#[source] StoreError),
     #[error(
         "this is the cluster's only master, so it needs no recovery; start it with `mezzo master \
          --work-dir {0}`"
@@ -96,7 +97,7 @@ pub fn recover_from_minority(
             }
         }
         let old_store_path = salvage.replace_and_keep(&dir, &layout(), "of-the-old-group");
-        report.replaced = Some(old_store_path.map_err(RecoveryError::Store)?);
+        report.replaced = Some(old_store_path.map_err(|error| RecoveryError::Store(error.into()))?);
     }
     Ok(Recovery { work_dir: work_dir.to_owned(), membership, last_entry, report })
 }

@@ -8,6 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use mezzo_clock::Clock;
+use mezzo_master_core::{OLDEST_RELEASE, TooOld};
 use mezzo_master_secrets::{KeyFileError, MasterKey, check_key};
 use mezzo_master_state::State;
 use mezzo_proto::storage::v1::{Counters, StateRecord};
@@ -17,7 +18,8 @@ use prost::Message;
 
 use crate::offline::backup::{Backup, BackupFileError, BackupHeader};
 use crate::offline::fresh_ids::FreshIds;
-use crate::registry::store::{COUNTERS_KEY, MASTERS, META, STATE, layout, store_path};
+use crate::registry::oldest_format::check_record;
+use crate::registry::store::{COUNTERS_KEY, FORMAT_KEY, MASTERS, META, STATE, layout, store_path};
 
 /// Temporary name of the store, so that a master cannot start from a partial restore.
 const UNFINISHED_STORE: &str = "store.unfinished";
@@ -30,6 +32,8 @@ const BATCH_RECORDS: usize = 1000;
 pub enum RestoreError {
     #[error("the backup cannot be used")]
     Backup(#[source] BackupFileError),
+    #[error("the backup is too old; restore it with Mezzo {OLDEST_RELEASE}")]
+    TooOld(#[source] TooOld),
     #[error("the backup has no cluster id; use another backup")]
     NoClusterId,
     #[error("the backup contains encrypted values, and needs their key")]
@@ -64,6 +68,8 @@ pub fn restore(
     key_file: Option<&Path>,
 ) -> Result<BackupHeader, RestoreError> {
     let backup = Backup::read(file).map_err(RestoreError::Backup)?;
+    let format = backup.records.get(META).and_then(|meta| meta.get(FORMAT_KEY));
+    check_record(format).map_err(RestoreError::TooOld)?;
     if let Some(key_file) = key_file {
         check_key_file(&backup, key_file)?;
     }

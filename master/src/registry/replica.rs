@@ -5,10 +5,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use mezzo_access::{Identity, connect_to_peer};
-use mezzo_master_core::{Refusal, Registry, TooNew, check_known};
+use mezzo_master_core::{
+    OLDEST_FORMAT, OLDEST_RELEASE, Refusal, Registry, TooNew, TooOld, check_known, check_supported,
+};
 use mezzo_proto::storage::v1::command::Command as Kind;
 use mezzo_proto::storage::v1::{
-    Command, CommandBatch, Counters, MasterRecord, PutCounters, PutMasters,
+    Command, CommandBatch, Counters, MasterRecord, PutCounters, PutFormat, PutMasters,
 };
 use mezzo_replicated_log::grpc::{ConnectFuture, Peers};
 use mezzo_replicated_log::{Campaigns, Config, Events, Inbox, Log, LogEvent, StateFamilies};
@@ -79,6 +81,14 @@ pub(crate) enum ReplicaError {
         #[source]
         source: TooNew,
     },
+    #[error(transparent)]
+    TooOld(TooOld),
+    #[error(
+        "master {node_id} supports only registry formats up to {format}, but this release needs \
+         at least format {OLDEST_FORMAT}; first run Mezzo {OLDEST_RELEASE} on all masters, \
+         without --cluster-format-max"
+    )]
+    PeerTooOld { node_id: u64, format: u32 },
     #[error("could not append the new leader's address and cluster id to the replicated log")]
     Propose(#[source] mezzo_replicated_log::ProposeError),
     #[error("could not apply a committed log entry to the registry")]
@@ -254,13 +264,15 @@ impl Replica {
         });
     }
 
-    /// Commits the cluster id and this leader's address, unless the registry already has them. Returns false if
-    /// the leadership was lost meanwhile.
+    /// Commits the first format, the cluster id and this leader's address, unless the registry
+    /// already has them. Returns false if the leadership was lost meanwhile.
     pub(crate) async fn record_leader(
         &mut self,
         standby: &mut Standby,
         node: &NodeIdentity,
     ) -> Result<bool, ReplicaError> {
+        check_may_lead(standby.cluster_state().format(), &self.masters.announced_records())?;
+
         let commands = leader_record_commands(standby.cluster_state(), node);
         if commands.is_empty() {
             return Ok(true);
@@ -416,16 +428,36 @@ fn log_config(node: &NodeIdentity, campaigns: Campaigns, identity: &Identity) ->
     }
 }
 
-/// Returns the commands with which a new leader records the cluster id and the masters' addresses. Values that
-/// `registry` already has are not written again.
+/// Checks that a new leader may write [`OLDEST_FORMAT`] in a cluster that uses `format`.
+///
+/// A follower cannot check this: the log of an upgraded cluster contains older formats, and only a
+/// leader knows that it has applied the whole log.
+fn check_may_lead(format: u32, masters: &[MasterRecord]) -> Result<(), ReplicaError> {
+    check_supported(format).map_err(ReplicaError::TooOld)?;
+
+    // Setting the format would make such a master exit.
+    if format < OLDEST_FORMAT
+        && let Some(master) = masters.iter().find(|master| master.format < OLDEST_FORMAT)
+    {
+        return Err(ReplicaError::PeerTooOld { node_id: master.node_id, format: master.format });
+    }
+    Ok(())
+}
+
+/// Returns the commands with which a new leader records the first format, the cluster id and the
+/// masters' addresses. Values that `registry` already has are not written again.
 fn leader_record_commands(registry: &Registry, node: &NodeIdentity) -> Vec<Command> {
     let mut kinds = Vec::new();
+    if registry.format() < OLDEST_FORMAT {
+        kinds.push(Kind::PutFormat(PutFormat { format: OLDEST_FORMAT }));
+    }
+
     let mut counters = registry.counters.clone();
     if counters.cluster_id.is_empty() {
         counters.cluster_id = uuid::Uuid::new_v4().to_string();
     }
-    // Update only the node id and the address in this master's record. Its other fields (the Mezzo release and the
-    // supported registry format) are written later, once all masters understand those fields.
+    // Update only the node id and the address in this master's record. The core writes the release
+    // and the supported format.
     let own_record = MasterRecord {
         node_id: node.node_id,
         address: node.address.clone(),
@@ -516,6 +548,21 @@ mod tests {
     async fn deposed_leader_does_not_confirm_reads_alone() {
         assert!(needs_quorum(3).await);
         assert!(!needs_quorum(1).await, "a single master should need no confirmation");
+    }
+
+    #[test]
+    fn master_does_not_lead_cluster_that_is_held_at_an_old_format() {
+        let old = OLDEST_FORMAT - 1;
+        let unset = Registry::default().format();
+        let peer = |format| [MasterRecord { node_id: 2, format, ..MasterRecord::default() }];
+
+        let refusal = check_may_lead(old, &peer(OLDEST_FORMAT));
+        assert!(matches!(refusal, Err(ReplicaError::TooOld(_))), "{refusal:?}");
+        let refusal = check_may_lead(unset, &peer(old));
+        assert!(matches!(refusal, Err(ReplicaError::PeerTooOld { node_id: 2, .. })), "{refusal:?}");
+
+        check_may_lead(unset, &peer(OLDEST_FORMAT)).expect("a new cluster should get a leader");
+        check_may_lead(OLDEST_FORMAT, &peer(old)).expect("an old peer should not stop the leader");
     }
 
     #[test]

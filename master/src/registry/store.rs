@@ -5,7 +5,9 @@
 
 use std::path::{Path, PathBuf};
 
-use mezzo_master_core::{FIRST_FORMAT, NEWEST_FORMAT, Registry, is_default_weight, is_no_quota};
+use mezzo_master_core::{
+    FIRST_FORMAT, NEWEST_FORMAT, Registry, TooOld, is_default_weight, is_no_quota,
+};
 use mezzo_proto::storage::v1::command::Command as Kind;
 use mezzo_proto::storage::v1::{
     CommandBatch, Counters, OperationPlacement, Placement, framework_record,
@@ -61,6 +63,8 @@ pub enum RegistryError {
          {supported}; upgrade this master"
     )]
     TooNew { found: u32, supported: u32 },
+    #[error(transparent)]
+    TooOld(TooOld),
     #[error("could not read the store; run `mezzo master repair` to see what can be recovered")]
     Read(#[source] ReadError),
     #[error("could not write to the master's store")]
@@ -450,7 +454,7 @@ mod tests {
             entry(vec![Kind::PutMasters(PutMasters {
                 masters: vec![MasterRecord { node_id: 1, ..MasterRecord::default() }],
             })]),
-            entry(vec![Kind::PutFormat(PutFormat { format: 2 })]),
+            entry(vec![Kind::PutFormat(PutFormat { format: NEWEST_FORMAT })]),
         ];
         let mut expected = Registry::default();
         {

@@ -174,8 +174,8 @@ async fn principals_have_separate_namespaces_and_need_permission() {
 }
 
 #[test]
-fn json_write_is_refused_until_the_registry_format_rises() {
-    let mut masters = single_master(&["--cluster-format-max=2"]);
+fn json_write_is_listed() {
+    let mut masters = single_master(&[]);
     let post = |masters: &Masters, call: &str| {
         let response =
             request_to(masters.address(0), "POST", "/api/v1/state", &[JSON], call.as_bytes());
@@ -183,10 +183,6 @@ fn json_write_is_refused_until_the_registry_format_rises() {
     };
     let write = r#"{"namespace": "shop", "write": {"changes": [{"key": "a", "value": "aGk="}]}}"#;
     masters.leader().expect("the master should lead");
-    let (code, text) = post(&masters, write);
-    assert!(code == 503 && text.contains("registry format 3"), "{code}: {text}");
-    masters.signal_and_wait(0, Signal::SIGTERM).unwrap();
-    masters.start(0, &[]).expect("the master should restart");
     masters.wait("the write", |masters| (post(masters, write).0 == 200).then_some(())).unwrap();
     let (_, text) = post(&masters, r#"{"namespace": "shop", "list": {}}"#);
     assert_eq!(text, r#"{"entries":[{"key":"a","value":"aGk=","version":1}]}"#);

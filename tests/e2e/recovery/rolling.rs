@@ -1,18 +1,19 @@
-//! A rolling upgrade of the masters while tasks run.
+//! A rolling upgrade of the masters while tasks run, and the refusal of older data.
 //!
-//! This build, limited to version 1 of the registry's storage format, stands in for the older release. The suite
-//! `upgrade` uses the real previous release.
+//! This build, held at the oldest supported registry format, stands in for the older release. The
+//! suite `upgrade` uses the real previous release.
 
+use mezzo_master_core::{NEWEST_FORMAT, OLDEST_FORMAT};
+use mezzo_proto::storage::v1::PutFormat;
 use mezzo_sdk::v1::TaskState;
+use mezzo_store::{Batch, Layout, Store};
 use mezzo_tests_harness::{Cluster, Masters, Options};
 use nix::sys::signal::Signal;
+use prost::Message;
 use serde_json::Value;
 
 use crate::framework::{Probe, task};
 use crate::recovery::failover::wait_for_agent;
-
-/// The flags that make a master act like the older release.
-const OLDER_FLAGS: [&str; 2] = ["--cluster-format-max", "1"];
 
 /// Returns, for each master: its release, the newest registry format that it supports, and the registry format that the
 /// cluster uses.
@@ -30,9 +31,10 @@ async fn rolling_upgrade_raises_format_and_keeps_tasks() {
     let mut masters = Masters::prepare(3).expect("the masters should be set up");
     let addresses = masters.addresses();
     let common_flags = ["--initial-cluster", &addresses, "--root-submissions"];
+    let hold = format!("--cluster-format-max={OLDEST_FORMAT}");
     for index in 0..3 {
         masters
-            .start(index, &[&common_flags[..], &OLDER_FLAGS].concat())
+            .start(index, &[&common_flags[..], &[hold.as_str()]].concat())
             .expect("the process should start");
     }
     masters.leader().expect("a master should be leader");
@@ -51,8 +53,8 @@ async fn rolling_upgrade_raises_format_and_keeps_tasks() {
             .wait("the masters to report their formats", formats)
             .expect("the wait should succeed");
         assert!(
-            reported.iter().all(|(_, _, format)| *format == 1),
-            "the format should stay 1 with {index} upgraded masters: {reported:?}"
+            reported.iter().all(|(_, _, format)| *format == u64::from(OLDEST_FORMAT)),
+            "the format should stay the same with {index} upgraded masters: {reported:?}"
         );
         masters.signal_and_wait(index, Signal::SIGTERM).expect("the master should exit");
         masters.start(index, &common_flags).expect("the newer master should start");
@@ -64,26 +66,13 @@ async fn rolling_upgrade_raises_format_and_keeps_tasks() {
     masters
         .wait("the cluster's format to be upgraded", |masters| {
             let rows = formats(masters)?;
+            let newest = u64::from(NEWEST_FORMAT);
             let is_upgraded = |(release, supported, format): &(Value, u64, u64)| {
-                release.is_string() && (*supported, *format) == (6, 6)
+                release.is_string() && (*supported, *format) == (newest, newest)
             };
             (rows.len() == 3 && rows.iter().all(is_upgraded)).then_some(())
         })
         .expect("the wait should succeed");
-
-    // The cluster now uses registry format 6, so a master of the older release cannot rejoin, with or without its data.
-    let leader = masters.leader().expect("a master should be leader");
-    let old = (leader + 1) % 3;
-    masters.signal_and_wait(old, Signal::SIGTERM).expect("the master should exit");
-    let flags = [&common_flags[..], &OLDER_FLAGS].concat();
-    let error = masters.startup_error(old, &[], &flags).expect("the master should refuse to start");
-    assert!(error.contains("format 6"), "{error}");
-    masters.lose_disk(old).expect("the work directory should be deleted");
-    let leader_address = masters.address(leader).to_owned();
-    let error = masters
-        .startup_error(old, &["join", &leader_address], &OLDER_FLAGS)
-        .expect("the master should refuse to start");
-    assert!(error.contains("the cluster uses registry format 6"), "{error}");
 
     assert!(probe.terminal_status("sleeper").is_none(), "the task should still be running");
     std::fs::write(&go_file, "").expect("the write should succeed");
@@ -92,4 +81,25 @@ async fn rolling_upgrade_raises_format_and_keeps_tasks() {
     let terminal_updates =
         probe.updates["sleeper"].iter().filter(|s| mezzo_sdk::is_terminal(s.state()));
     assert_eq!(terminal_updates.count(), 1);
+}
+
+#[test]
+fn master_refuses_registry_format_of_unsupported_release() {
+    let old_format = OLDEST_FORMAT - 1;
+    let mut masters = Masters::prepare(1).expect("the master should be set up");
+    let hold = format!("--cluster-format-max={old_format}");
+    let error = masters.startup_error(0, &[], &[&hold]).expect("the master should refuse to start");
+    assert!(error.contains(&format!("must be at least {OLDEST_FORMAT}")), "{error}");
+
+    masters.start(0, &[]).expect("the master should start");
+    masters.leader().expect("the master should lead");
+    masters.signal_and_wait(0, Signal::SIGTERM).expect("the master should exit");
+    let layout = Layout::new("master", NEWEST_FORMAT, ["registry"]);
+    let store = Store::open(masters.work_dir(0).join("store"), &layout).expect("opens");
+    let record = PutFormat { format: old_format }.encode_to_vec();
+    store.write_and_sync(Batch::new().put("registry", "format", record)).expect("writes");
+    drop(store);
+
+    let error = masters.startup_error(0, &[], &[]).expect("the master should refuse to start");
+    assert!(error.contains(&format!("the registry has format {old_format}")), "{error}");
 }

@@ -12,7 +12,8 @@ use mezzo_types::Position;
 
 use self::format::Feature;
 pub use self::format::{
-    FIRST_FORMAT, NEWEST_FORMAT, ROUTERS_FORMAT, SECRETS_FORMAT, TooNew, check_known,
+    FIRST_FORMAT, NEWEST_FORMAT, OLDEST_FORMAT, OLDEST_RELEASE, ROUTERS_FORMAT, SECRETS_FORMAT,
+    TooNew, TooOld, check_known, check_supported,
 };
 use crate::master::Master;
 use crate::operator::Outcome;

@@ -31,7 +31,13 @@ use crate::registry::Registry;
 /// The newest format that this release understands.
 pub const NEWEST_FORMAT: u32 = 6;
 
-/// The format assumed for clusters and masters that do not report a format.
+/// The oldest release whose data, masters and agents this release supports.
+pub const OLDEST_RELEASE: &str = "0.2";
+
+/// The newest format of [`OLDEST_RELEASE`]. A leader commits this format before it serves requests.
+pub const OLDEST_FORMAT: u32 = 6;
+
+/// The format of a cluster whose log has not set a format yet.
 pub const FIRST_FORMAT: u32 = 1;
 
 /// The first format with secrets and encrypted values. An older leader would hand out their ciphertext. The secret
@@ -101,6 +107,30 @@ pub fn check_known(batch: &CommandBatch, supported: u32) -> Result<(), TooNew> {
             }
             Some(_) => {}
         }
+    }
+    Ok(())
+}
+
+/// The registry has a format that only releases before [`OLDEST_RELEASE`] need.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the registry has format {found}, but this release needs at least format {OLDEST_FORMAT}; \
+     first run Mezzo {OLDEST_RELEASE} on all masters, without --cluster-format-max"
+)]
+pub struct TooOld {
+    pub found: u32,
+}
+
+/// Checks that this release can take over a registry of the given format.
+///
+/// [`FIRST_FORMAT`] passes, because every log begins without a format. A cluster of 0.2 even stays
+/// without a format until each of its initial masters has connected once.
+///
+/// # Errors
+/// Fails if the cluster has agreed on a format below [`OLDEST_FORMAT`].
+pub fn check_supported(format: u32) -> Result<(), TooOld> {
+    if format > FIRST_FORMAT && format < OLDEST_FORMAT {
+        return Err(TooOld { found: format });
     }
     Ok(())
 }
