@@ -303,8 +303,8 @@ fn options() -> Options {
 /// Returns `None` if the store or the value is missing or unreadable.
 pub fn peek(dir: &Path, family: &str, key: &[u8]) -> Option<Vec<u8>> {
     let db = open_for_reading(dir).ok()?;
-    let family = db.cf_handle(family)?;
-    db.get_cf(&family, key).ok().flatten()
+    let handle = db.cf_handle(family)?;
+    db.get_cf(handle, key).ok().flatten()
 }
 
 fn open_for_reading(dir: &Path) -> Result<DB, rocksdb::Error> {

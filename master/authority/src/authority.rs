@@ -120,9 +120,6 @@ impl Authority {
         &self,
         JoinRequest { secret, machine, requests, routes }: JoinRequest,
     ) -> Result<Response> {
-        if requests.contains_key(&Holder::Router) {
-            self.check_routers_supported()?;
-        }
         let keys = requests.iter().map(|(holder, request)| Ok((*holder, verify(request)?)));
         let keys = keys.collect::<Result<BTreeMap<_, _>>>()?;
         let fingerprints = keys.iter().map(|(holder, key)| (*holder, key.fingerprint())).collect();
@@ -145,15 +142,6 @@ impl Authority {
         };
         let records = self.store.commit(records, changes).await?;
         json(self.join_response(&records, &keys)?)
-    }
-
-    /// Refuses records that would keep an older master from loading any record when it leads.
-    fn check_routers_supported(&self) -> Result<()> {
-        if self.leader.supports_routers() {
-            Ok(())
-        } else {
-            Err(AuthorityError::RoutersUnsupported)
-        }
     }
 
     async fn check_routes(&self, routes: Vec<String>) -> Result<()> {
@@ -249,9 +237,6 @@ impl Authority {
     }
 
     async fn create_token(&self, purpose: Purpose, ttl_secs: u64) -> Result<Response> {
-        if purpose == Purpose::Router {
-            self.check_routers_supported()?;
-        }
         let (secret, records) = (Secret::generate(), self.store.lock().await?);
         let (info, changes) = records.create_token(now(), &secret, purpose, ttl_secs)?;
         let masters = self.store.commit(records, changes).await?.roster().masters.clone();

@@ -66,11 +66,6 @@ pub enum AuthorityError {
          --ignore-routes if the machine needs no host in {range}"
     )]
     RouteOverlap { range: ClusterRange, route: String },
-    #[error(
-        "the cluster's registry format is too old for separate routers; upgrade all masters, and \
-         remove their --cluster-format-max; until then, a master can join with --no-router"
-    )]
-    RoutersUnsupported,
     #[error("no {kind} matches '{name}'; `mezzo {command} ls` lists them")]
     NotFound { kind: &'static str, name: String, command: &'static str },
     #[error("the limit of {max} {items} is reached")]
@@ -109,7 +104,6 @@ impl IntoResponse for AuthorityError {
             KeyTaken(_)
             | NameTaken { .. }
             | RouteOverlap { .. }
-            | RoutersUnsupported
             | Limit { .. }
             | IsLeader(_)
             | LastMaster

@@ -40,9 +40,6 @@ pub trait Leader: Debug + Send + Sync {
     /// Returns the range of the cluster network, if it has one.
     async fn network_range(&self) -> Result<Option<ClusterRange>, AuthorityError>;
 
-    /// Returns whether all masters can read the records of routers.
-    fn supports_routers(&self) -> bool;
-
     /// Returns the JSON of `--acls`, unless a plugin provides the ACLs.
     fn acls(&self) -> Option<String>;
 }

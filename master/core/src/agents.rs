@@ -260,14 +260,8 @@ impl Master {
     ) -> Position {
         let Some(agent) = self.agents.get(id) else { return Position(0) };
         let drain = agent.drain;
-        let mut info = agent.info.clone();
-        let mut peer = agent.peer;
-        if !self.stores_contacts() {
-            info.machine_name = None;
-            peer = None;
-        }
         let record = AgentRecord {
-            info: Some(info),
+            info: Some(agent.info.clone()),
             state: state as i32,
             since_unix_ns: now.unix_ns,
             boot_id: agent.boot_id.clone(),
@@ -280,8 +274,8 @@ impl Master {
             deactivated: agent.deactivated,
             drain_started_unix_ns: drain.as_ref().map_or(0, |(_, since)| *since),
             drain_info: drain.map(|(info, _)| info),
-            peer_ip: peer.map(|ip| ip.to_string()).unwrap_or_default(),
-            port_blocked: agent.port_blocked && peer.is_some(),
+            peer_ip: agent.peer.map(|ip| ip.to_string()).unwrap_or_default(),
+            port_blocked: agent.port_blocked && agent.peer.is_some(),
         };
         self.output.persist(CommandKind::PutAgent(PutAgent { agent: Some(record) }))
     }

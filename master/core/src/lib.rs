@@ -73,7 +73,7 @@ pub use invariants::Violation;
 pub use master::Master;
 pub use operator::{
     FIRST_FORMAT, MASTERS_MAX, NEWEST_FORMAT, OLDEST_FORMAT, OLDEST_RELEASE, OperatorCommand,
-    ROUTERS_FORMAT, SECRETS_FORMAT, TooNew, TooOld, check_known, check_supported,
+    TooNew, TooOld, check_known, check_supported,
 };
 pub use refusal::{Refusal, RefusalKind};
 pub use registry::{Registry, is_default_weight, is_no_quota};

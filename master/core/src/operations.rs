@@ -117,12 +117,6 @@ impl Master {
         size: v1::TaskSize,
         requester: Requester<'_>,
     ) -> Result<Position, Refusal> {
-        if !self.supports_resize() {
-            return Err(conflict!(
-                "resizing needs registry format 4; upgrade all masters, and start them without \
-                 --cluster-format-max"
-            ));
-        }
         let framework = self.frameworks.get(owner).ok_or_else(resize::not_running)?;
         let task = framework.tasks().get(task_id).ok_or_else(resize::not_running)?;
         let agent = self.agents.get(&task.agent).ok_or_else(resize::disconnected)?;

@@ -24,8 +24,8 @@ pub(crate) use self::command::Outcome;
 pub(crate) use self::maintenance::Maintenance;
 pub(crate) use self::masters::Masters;
 pub use self::masters::{
-    FIRST_FORMAT, MASTERS_MAX, NEWEST_FORMAT, OLDEST_FORMAT, OLDEST_RELEASE, ROUTERS_FORMAT,
-    SECRETS_FORMAT, TooNew, TooOld, check_known, check_supported,
+    FIRST_FORMAT, MASTERS_MAX, NEWEST_FORMAT, OLDEST_FORMAT, OLDEST_RELEASE, TooNew, TooOld,
+    check_known, check_supported,
 };
 pub(crate) use self::quota::Quotas;
 pub(crate) use self::weights::Weights;

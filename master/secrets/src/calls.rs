@@ -193,7 +193,6 @@ impl Secrets {
         let error = self.check_key().err();
         let key = match error {
             None => KeyState::Ready,
-            Some(KeyError::OldFormat) => KeyState::Unsupported,
             Some(KeyError::NotConfigured) => KeyState::NotConfigured,
             Some(_) => KeyState::Wrong,
         };

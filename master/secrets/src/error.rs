@@ -1,6 +1,6 @@
 //! The reasons for which a call or a launch fails. No message contains a value.
 
-use mezzo_master_core::{Refusal, RefusalKind, SECRETS_FORMAT};
+use mezzo_master_core::{Refusal, RefusalKind};
 use mezzo_types::{RoleError, SECRET_BYTES_MAX, SecretName, SecretNameError};
 
 use crate::catalog::{ROLE_BYTES_MAX, VERSIONS_MAX};
@@ -10,11 +10,6 @@ use crate::launch::LAUNCH_BYTES_MAX;
 /// The reason why a value cannot be encrypted or decrypted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
-    #[error(
-        "the masters cannot encrypt values before they use registry format {SECRETS_FORMAT}; \
-         upgrade all masters, and start them without --cluster-format-max"
-    )]
-    OldFormat,
     #[error("the master has no secrets key; start all masters with the same --secrets-key FILE")]
     NotConfigured,
     #[error(

@@ -35,7 +35,7 @@ impl<'a> StateValues<'a> {
         let Some(Kind::Write(write)) = &mut call.call else { return Ok(()) };
         for change in write.changes.iter_mut().filter(|change| change.encrypt) {
             let Some(value) = &mut change.value else { continue };
-            if let Err(KeyError::OldFormat | KeyError::NotConfigured) = self.secrets.check_key() {
+            if let Err(KeyError::NotConfigured) = self.secrets.check_key() {
                 change.encrypt = false;
                 continue;
             }

@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use mezzo_master_core::{Refusal, RefusalKind, SECRETS_FORMAT};
+use mezzo_master_core::{Refusal, RefusalKind};
 use mezzo_master_state::State;
 use mezzo_proto::storage::v1::SecretVersionRecord;
 use mezzo_proto::storage::v1::secret_record::Record;
@@ -26,9 +26,6 @@ pub trait Leader: Debug + Send + Sync {
 
     /// Waits until all earlier writes are committed, and a quorum has confirmed the leadership.
     async fn confirm(&self) -> Result<(), Refusal>;
-
-    /// Returns the cluster's registry format.
-    fn format(&self) -> u32;
 
     /// Returns false if no agent has a source of secrets of its own.
     fn agents_may_resolve(&self) -> bool;
@@ -108,9 +105,6 @@ impl Secrets {
 
     /// Checks that values can be encrypted.
     pub(crate) fn check_key(&self) -> Result<(), KeyError> {
-        if self.leader.format() < SECRETS_FORMAT {
-            return Err(KeyError::OldFormat);
-        }
         self.contents().keyring.check()
     }
 

@@ -9,8 +9,9 @@ mod versions;
 use std::sync::Arc;
 
 use mezzo_access::Caller;
-use mezzo_master_core::{Refusal, SECRETS_FORMAT};
+use mezzo_master_core::Refusal;
 use mezzo_master_state::State;
+use mezzo_proto::storage::v1::Counters;
 use mezzo_proto::v1::secrets::call::Call as Kind;
 use mezzo_proto::v1::secrets::{Call, Find, Remove, Response, Set};
 use mezzo_proto::v1::state;
@@ -23,7 +24,6 @@ use crate::{KeyError, Leader, MasterKey, Secrets};
 #[derive(Debug)]
 struct Masters {
     state: Mutex<State>,
-    format: u32,
 }
 
 #[async_trait::async_trait]
@@ -37,10 +37,6 @@ impl Leader for Masters {
         Ok(())
     }
 
-    fn format(&self) -> u32 {
-        self.format
-    }
-
     fn agents_may_resolve(&self) -> bool {
         false
     }
@@ -48,13 +44,9 @@ impl Leader for Masters {
 
 impl Masters {
     fn new() -> Arc<Self> {
-        Self::with_format(SECRETS_FORMAT)
-    }
-
-    fn with_format(format: u32) -> Arc<Self> {
         let mut state = State::default();
-        state.allow_writes();
-        Arc::new(Self { state: Mutex::new(state), format })
+        state.lead(Now::default(), &Counters::default());
+        Arc::new(Self { state: Mutex::new(state) })
     }
 
     /// Begins the term of a master whose key file repeats `key`. An empty text stands for a master without a key.

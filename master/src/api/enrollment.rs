@@ -9,7 +9,7 @@ use mezzo_access::{AclsFlag, Caller};
 use mezzo_enrollment::Machine;
 use mezzo_http_server::read_body;
 use mezzo_master_authority::{Agents, Authority, AuthorityError, Leader, REQUEST_BYTES_MAX};
-use mezzo_master_core::{OperatorCommand, ROUTERS_FORMAT};
+use mezzo_master_core::OperatorCommand;
 use mezzo_proto::v1::master::{GetNetworkRequest, MasterStatus};
 use mezzo_proto::v1::state;
 use mezzo_types::ClusterRange;
@@ -125,10 +125,6 @@ impl Leader for Term {
         let get = |answer| NetworkCall::Get(GetNetworkRequest::default(), answer);
         let network = self.handle.call_network(get).await.map_err(|_| AuthorityError::NoLeader)?;
         Ok(network.settings.and_then(|settings| settings.range.parse().ok()))
-    }
-
-    fn supports_routers(&self) -> bool {
-        self.masters.format() >= ROUTERS_FORMAT
     }
 
     fn acls(&self) -> Option<String> {

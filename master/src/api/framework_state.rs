@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use http::Extensions;
-use mezzo_access::{AuditGuard, Caller, may_log_refusal};
+use mezzo_access::{AuditGuard, Caller};
 use mezzo_authorization::Action;
 use mezzo_master_authority::ENROLLMENT_NAMESPACE;
 use mezzo_master_core::{COMMAND_BYTES_MAX, Refusal};
 use mezzo_master_relay::SESSIONS_NAMESPACE;
 use mezzo_master_secrets::{SECRETS_NAMESPACE, StateValues};
-use mezzo_master_state::StateError;
 use mezzo_proto::v1::state::{self, Call, GetLease, Lease, Release, call};
 use mezzo_proto::{decode_checked, json};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -78,12 +77,6 @@ async fn invoke(
     };
     let result = answer.map_err(Refusal::unavailable)?.result;
     handle.confirm().await.map_err(Refusal::unavailable)?;
-    // Clients retry this error silently, and only an operator can resolve it.
-    if let Err(error @ StateError::OldFormat) = &result
-        && may_log_refusal(caller.name(), 0)
-    {
-        tracing::warn!(%error, "refused a call of a framework");
-    }
     let mut response = result?;
     values.decrypt(&mut response)?;
     Ok(response)

@@ -13,7 +13,6 @@ use tokio::sync::watch;
 
 use super::unary::UnaryCall;
 use super::{Context, Encoding};
-use crate::cluster::addresses::Masters;
 use crate::leader::handle::Handle;
 
 pub(crate) const SECRETS_PATH: &str = "/api/v1/secrets";
@@ -66,7 +65,6 @@ pub(super) async fn invoke(
 #[derive(Debug)]
 pub(crate) struct Term {
     pub(crate) handle: Handle,
-    pub(crate) masters: Masters,
     pub(crate) statistics: watch::Receiver<Statistics>,
 }
 
@@ -80,10 +78,6 @@ impl Leader for Term {
 
     async fn confirm(&self) -> Result<(), Refusal> {
         self.handle.confirm().await.map_err(Refusal::unavailable)
-    }
-
-    fn format(&self) -> u32 {
-        self.masters.format()
     }
 
     fn agents_may_resolve(&self) -> bool {

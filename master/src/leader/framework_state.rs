@@ -109,20 +109,9 @@ impl<L: Log> Leader<L> {
 
     /// Runs `change`, and carries out its effects.
     fn change_state<T>(&mut self, change: impl FnOnce(&mut State) -> T) -> T {
-        self.allow_state_writes();
         let result = change(&mut self.frameworks.state);
         self.apply_state_effects();
         result
-    }
-
-    /// Tells the state which records the registry's format includes.
-    pub(super) fn allow_state_writes(&mut self) {
-        if self.core.replicates_framework_state() {
-            self.frameworks.state.allow_writes();
-        }
-        if self.core.supports_cluster_network() {
-            self.frameworks.state.allow_network();
-        }
     }
 
     pub(super) fn apply_state_effects(&mut self) {

@@ -141,7 +141,6 @@ impl Leadership {
         );
         let secrets_term = Arc::new(api::secrets::Term {
             handle: handle.clone(),
-            masters: masters.clone(),
             statistics: statistics.subscribe(),
         });
         let context = Context {

@@ -68,7 +68,6 @@ impl<L: Log> Leader<L> {
 
     /// Brings the network up to date with the core. This can give the core new effects.
     pub(super) fn refresh_network(&mut self) {
-        self.allow_state_writes();
         self.network_feeds.add(self.frameworks.state.refresh_network(&self.core));
         self.apply_state_effects();
     }

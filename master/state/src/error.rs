@@ -29,11 +29,6 @@ pub enum StateError {
         domain = cluster_domain(.zone)
     )]
     ClusterName { name: String, zone: String },
-    #[error(
-        "the masters cannot store the state of frameworks before they use registry format 3; \
-         upgrade all masters, and start them without --cluster-format-max"
-    )]
-    OldFormat,
     #[error(transparent)]
     DiskFull(Refusal),
 }
@@ -48,7 +43,7 @@ impl From<StateError> for Refusal {
             StateError::OutOfOrder { .. } => RefusalKind::Conflict,
             StateError::UnknownFramework => RefusalKind::NotFound,
             StateError::ZoneTaken(_) => RefusalKind::Denied,
-            StateError::OldFormat | StateError::DiskFull(_) => RefusalKind::Unavailable,
+            StateError::DiskFull(_) => RefusalKind::Unavailable,
         };
         Self::new(kind, error)
     }

@@ -76,8 +76,6 @@ pub enum NetworkChange {
 pub(crate) struct Network {
     /// The settings to store if the registry has none.
     pub(crate) initial: Option<Settings>,
-    /// True if this master leads, and all masters understand the network's records.
-    is_allowed: bool,
     /// `None` while the network is off, and on a follower.
     tables: Option<Tables>,
     members: Members,
@@ -87,14 +85,7 @@ pub(crate) struct Network {
 }
 
 impl Network {
-    pub(crate) fn is_allowed(&self) -> bool {
-        self.is_allowed
-    }
-
-    pub(crate) fn allow(&mut self, records: &mut Records) {
-        if std::mem::replace(&mut self.is_allowed, true) {
-            return;
-        }
+    pub(crate) fn lead(&mut self, records: &mut Records) {
         if let Some(stored) = Settings::stored(records) {
             self.load(records, stored);
         } else if let Some(initial) = self.initial.take() {
@@ -139,9 +130,6 @@ impl Network {
         cluster: &dyn Cluster,
         request: &UpdateNetworkRequest,
     ) -> Result<NetworkSettings, NetworkError> {
-        if !self.is_allowed {
-            return Err(NetworkError::OldFormat);
-        }
         let old = self.tables.as_ref().map(|tables| &tables.settings);
         let new = Settings::updated(old, request)?;
         let response = new.to_proto();

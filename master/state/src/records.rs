@@ -73,8 +73,7 @@ pub(crate) struct Records {
     changed_names: BTreeSet<String>,
     /// See `Counters.restored_revision`.
     pub(crate) restored_revision: u64,
-    /// True if this master leads, and all masters understand the records.
-    pub(crate) is_writable: bool,
+    pub(crate) is_leader: bool,
 }
 
 pub(crate) fn put(key: String, principal: &str, value: Value) -> StateRecord {
@@ -168,9 +167,6 @@ impl Records {
         principal: &str,
         records: Vec<StateRecord>,
     ) -> Result<(), StateError> {
-        if !self.is_writable {
-            return Err(StateError::OldFormat);
-        }
         let (principal, command) = (Principal::non_empty(principal), PutState { records });
         let bytes = command.encoded_len();
         check_commit_size(bytes)?;
@@ -186,7 +182,7 @@ impl Records {
 
     /// Writes a record on the master's own behalf, regardless of the limits. Does nothing on a follower.
     pub(crate) fn maintain(&mut self, record: StateRecord) {
-        if self.is_writable {
+        if self.is_leader {
             self.write(PutState { records: vec![record] });
         }
     }

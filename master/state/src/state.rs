@@ -56,19 +56,10 @@ impl State {
     pub fn lead(&mut self, now: Now, counters: &Counters) {
         self.records.restored_revision = counters.restored_revision;
         self.leases = Leases::starting_at(now);
-    }
+        self.records.is_leader = true;
 
-    /// Lets the leader write records. Call it once the cluster's registry format includes them.
-    pub fn allow_writes(&mut self) {
-        if !std::mem::replace(&mut self.records.is_writable, true) {
-            self.zones.remove_orphans(&mut self.records);
-        }
-    }
-
-    /// Lets the leader run the cluster network. Call it after [`allow_writes`](Self::allow_writes), once the registry
-    /// format includes the network's records.
-    pub fn allow_network(&mut self) {
-        self.network.allow(&mut self.records);
+        self.zones.remove_orphans(&mut self.records);
+        self.network.lead(&mut self.records);
     }
 
     /// Sets the error with which new data is refused while the disk is full.
@@ -116,15 +107,7 @@ impl State {
                 records.commit(namespace.principal, vec![delete(namespace.lease())])?
             }
             Kind::GetLease(_) => response.lease = leases.held(now, records, &namespace),
-            Kind::Publish(mut publish) => {
-                // Older followers would drop the field, and their registries would then differ from the leader's.
-                if !network.is_allowed() {
-                    for name in &mut publish.names {
-                        name.cluster_names.clear();
-                    }
-                }
-                names::publish(records, zones, principal, publish)?;
-            }
+            Kind::Publish(publish) => names::publish(records, zones, principal, publish)?,
             Kind::ListNames(list) => response = names::list(records, zones, principal, list)?,
         }
         Ok(response)

@@ -33,7 +33,6 @@ impl Masters {
     fn fail_over(&mut self) {
         self.leader = std::mem::take(&mut self.follower);
         self.leader.lead(self.now, &Counters::default());
-        self.leader.allow_writes();
     }
 
     fn advance(&mut self, seconds: u64) {

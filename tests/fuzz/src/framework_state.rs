@@ -1,6 +1,7 @@
 //! Calls on the state of frameworks, and DNS queries.
 
 use mezzo_master_state::{Effect, State};
+use mezzo_proto::storage::v1::Counters;
 use mezzo_proto::v1::state::Call;
 use mezzo_proto::{decode_checked, json};
 use mezzo_types::Now;
@@ -11,7 +12,7 @@ use crate::{join, pieces};
 /// A refused call must write nothing, and a follower must end up with as much data as the leader.
 pub(crate) fn calls(data: &[u8]) {
     let (mut leader, mut follower, mut now) = (State::default(), State::default(), Now::default());
-    leader.allow_writes();
+    leader.lead(now, &Counters::default());
     for (seconds, piece) in pieces(data) {
         let Ok(call) = decode_checked(piece) else { continue };
         now = now.advanced(std::time::Duration::from_secs(seconds.into()));

@@ -22,8 +22,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use mezzo_master_allocator::AllocatorConfig;
-use mezzo_master_core::NEWEST_FORMAT;
-use mezzo_proto::storage::v1::{Command, PutFormat, PutQuotas, command};
+use mezzo_proto::storage::v1::{Command, PutQuotas, command};
 
 use self::fairness::Evictions;
 pub(crate) use self::scheduler::{APP_SCHEDULER, AppEvent, AppScheduler};
@@ -98,12 +97,8 @@ fn start(world: &mut World, rng: &mut Rng) {
         preempt_after: Some(Duration::from_millis(rng.between(200, 2_000))),
         ..AllocatorConfig::default()
     };
-    for command in [
-        command::Command::PutFormat(PutFormat { format: NEWEST_FORMAT }),
-        command::Command::PutQuotas(PutQuotas { quotas: users::empty_quotas() }),
-    ] {
-        world.commit(&Command { command: Some(command) });
-    }
+    let quotas = command::Command::PutQuotas(PutQuotas { quotas: users::empty_quotas() });
+    world.commit(&Command { command: Some(quotas) });
     world.schedule_starts(rng);
     world.apps = Some(AppScheduler::new(rng.fork(300)));
     world.queue.push(0, SimEvent::Apps(AppEvent::Subscribe));

@@ -29,9 +29,7 @@ impl Log {
     pub(crate) fn new(mut rng: Rng) -> Self {
         let counters = Counters { cluster_id: "c".to_owned(), ..Counters::default() };
         let latency_max_ns = rng.skewed(100_000, 100_000_000);
-        // Choose the registry's format version at random, because it decides how agents re-register. With format 1 an
-        // agent sends its full task list. With format 2 and later it may send only a hash of that list.
-        let format = PutFormat { format: if rng.chance(35) { 1 } else { NEWEST_FORMAT } };
+        let format = PutFormat { format: NEWEST_FORMAT };
         Log {
             registry: Registry { counters, format, ..Registry::default() },
             leader: None,

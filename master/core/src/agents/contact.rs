@@ -47,18 +47,7 @@ impl Master {
             return;
         }
         agent.port_blocked = blocked;
-        if self.stores_contacts() {
-            self.persist_agent(now, id, State::Admitted);
-        }
+        self.persist_agent(now, id, State::Admitted);
         self.view_agent(id);
-    }
-
-    /// Completes the records of the agents that registered before the registry's format could store contacts.
-    pub(crate) fn persist_contacts(&mut self, now: Now) {
-        let agents =
-            self.agents.iter().filter(|agent| agent.peer.is_some() && !agent.is_unreachable());
-        for id in Vec::from_iter(agents.map(|agent| agent.id.clone())) {
-            self.persist_agent(now, &id, State::Admitted);
-        }
     }
 }

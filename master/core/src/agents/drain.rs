@@ -28,7 +28,7 @@ use crate::agents::Agent;
 use crate::input::LinkId;
 use crate::master::Master;
 use crate::operator::Outcome;
-use crate::refusal::{Refusal, conflict, invalid};
+use crate::refusal::{Refusal, invalid};
 
 impl Agent {
     pub(crate) fn is_draining(&self) -> bool {
@@ -60,12 +60,6 @@ impl Master {
                     time.nanoseconds
                 ));
             }
-        }
-        if config.move_timeout.is_some() && !self.supports_graceful_drains() {
-            return Err(conflict!(
-                "not all masters support graceful drains: upgrade them and remove --cluster-format-max, or drain \
-                 without --graceful"
-            ));
         }
         if agent.link().is_some() && self.maintenance.machine_of(agent).is_some() {
             return Err(invalid!(

@@ -113,8 +113,7 @@ impl Master {
         let old_info = previous.map(|agent| agent.info.clone());
         let old_total = previous.map(|agent| agent.confirmed_total.clone());
         let old_principal = previous.and_then(|agent| agent.principal().cloned());
-        let has_new_peer =
-            self.stores_contacts() && previous.is_some_and(|agent| agent.peer != peer);
+        let has_new_peer = previous.is_some_and(|agent| agent.peer != peer);
         if let Some(old_link) = old_link {
             self.unlink(now, &id);
             self.refuse_link(
@@ -167,18 +166,13 @@ impl Master {
             agent_id: id.to_string(),
             term: self.term,
             ping_timeout_ms: u64::try_from(self.ping_deadline().as_millis()).unwrap_or(u64::MAX),
-            takes_digests: self.accepts_digests(),
+            takes_digests: true,
             // The key that signs access tokens for this agent. It must be random, and this state machine cannot
             // generate random numbers, so the master's I/O layer fills it in.
             token_key: Bytes::new(),
             // The I/O layer sends the heartbeats, and announces them here.
             heartbeat_interval_ms: 0,
         };
-        // `Registered` tells the agent whether it may later reregister with a digest (hash) of its tasks instead of the
-        // full list. The master allows that if the registry's format version shows that all masters support digests. So
-        // delay the message until the log entry that set this version is committed. Otherwise the next leader might not
-        // support digests.
-        let admitted_position = admitted_position.max(self.format_since());
         self.output.send_agent(
             link,
             master_to_agent::Message::Registered(registered),

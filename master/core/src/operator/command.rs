@@ -58,7 +58,6 @@ impl Master {
         if let Err(refusal) = self.check_command(&command) {
             return self.output.reply(request, Err(refusal));
         }
-        let stored_contacts = self.stores_contacts();
         let mut answer = Answer::Done;
         let outcome = match command {
             OperatorCommand::UpdateWeights(weights) => self.update_weights(now, weights),
@@ -84,9 +83,6 @@ impl Master {
                 })
             }
         };
-        if self.stores_contacts() && !stored_contacts {
-            self.persist_contacts(now);
-        }
         match outcome {
             Ok(committed) => self.output.reply_after(request, Ok(answer), committed),
             Err(refusal) => self.output.reply(request, Err(refusal)),

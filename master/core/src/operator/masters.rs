@@ -10,10 +10,9 @@ use mezzo_proto::storage::v1::{MasterRecord, PutMasters, RemoveMaster};
 
 use mezzo_types::Position;
 
-use self::format::Feature;
 pub use self::format::{
-    FIRST_FORMAT, NEWEST_FORMAT, OLDEST_FORMAT, OLDEST_RELEASE, ROUTERS_FORMAT, SECRETS_FORMAT,
-    TooNew, TooOld, check_known, check_supported,
+    FIRST_FORMAT, NEWEST_FORMAT, OLDEST_FORMAT, OLDEST_RELEASE, TooNew, TooOld, check_known,
+    check_supported,
 };
 use crate::master::Master;
 use crate::operator::Outcome;
@@ -30,20 +29,18 @@ pub(crate) struct Masters {
     /// Masters by raft node id.
     by_node: BTreeMap<u64, MasterRecord>,
     format: u32,
-    /// Log position of the command with which this leader raised the registry format.
-    format_since: Position,
 }
 
 impl Default for Masters {
     fn default() -> Self {
-        Self { by_node: BTreeMap::new(), format: FIRST_FORMAT, format_since: Position(0) }
+        Self { by_node: BTreeMap::new(), format: FIRST_FORMAT }
     }
 }
 
 impl Masters {
     pub(crate) fn recover(registry: &Registry) -> Self {
         let by_node = registry.masters.clone();
-        Self { by_node, format: registry.format(), format_since: Position(0) }
+        Self { by_node, format: registry.format() }
     }
 }
 
@@ -73,12 +70,8 @@ impl Master {
         let highest = self.masters.by_node.keys().next_back().copied().unwrap_or_default();
         let node_id = self.next_master_id(highest);
         let record = MasterRecord { node_id, address, release, format };
-        let persisted = match self.supports(Feature::MasterVersions) {
-            true => record.clone(),
-            false => MasterRecord { release: String::new(), format: 0, ..record.clone() },
-        };
-        self.masters.by_node.insert(node_id, record);
-        let put = PutMasters { masters: vec![persisted] };
+        self.masters.by_node.insert(node_id, record.clone());
+        let put = PutMasters { masters: vec![record] };
         Ok((node_id, self.output.persist(CommandKind::PutMasters(put))))
     }
 

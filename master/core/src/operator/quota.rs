@@ -93,7 +93,7 @@ impl Master {
     ) -> Outcome {
         for quota in &mut quotas {
             validation::quota_config(quota)?;
-            // Older registry formats lack the field, so never store its default value.
+            // Store no default value, so that equal quotas have equal records.
             quota.preemptible.take_if(|preemptible| !*preemptible);
         }
         // If the call lists a role several times, keep only its last quota. Applying the earlier quotas would be wasted
@@ -147,16 +147,6 @@ impl Master {
 
     /// Checks the `changed` quotas against those of their ancestors and sub-roles. `force` does not skip this check.
     fn check_quota_hierarchy(&self, changed: &[QuotaConfig]) -> Result<(), Refusal> {
-        if let Some(quota) =
-            changed.iter().find(|quota| quota.role.contains('/') || quota.preemptible())
-            && !self.supports_nested_quotas()
-        {
-            return Err(conflict!(
-                "could not set the quota of role '{}': not all masters support nested or \
-                 preemptible quotas; finish the upgrade first",
-                quota.role
-            ));
-        }
         hierarchy::check(&self.quotas.after_update(changed)).map_err(Refusal::invalid)
     }
 

@@ -16,7 +16,6 @@ use mezzo_proto::v1::scheduler::event::Type::{self, AgentConditions, Offers, Res
 
 use super::agents::{RESOURCES, reported_task};
 use super::cluster::{Cluster, RunningTask, framework_info, running_task};
-use super::formats::raise_format_to;
 use crate::{AgentContact, Input, LinkId, StreamId, Suspicion};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -156,9 +155,8 @@ fn task_stays_doubted_for_15_minutes_and_survives_the_return() {
 }
 
 #[test]
-fn new_leader_knows_source_address_and_blocked_port_since_format_5() {
+fn new_leader_knows_source_address_and_blocked_port() {
     let mut cluster = Cluster::new();
-    raise_format_to(&mut cluster, 4);
     let info = v1::AgentInfo {
         hostname: "victim".to_owned(),
         machine_name: Some("worker".to_owned()),
@@ -173,12 +171,9 @@ fn new_leader_knows_source_address_and_blocked_port_since_format_5() {
         message: Box::new(AgentToMaster { message: Some(ToMaster::Register(Box::new(register))) }),
     });
     let agent = cluster.master.agent_on(LinkId(1)).expect("registered").clone();
-    for (format, expected) in [(4, ("", "")), (5, ("192.0.2.1", "worker"))] {
-        raise_format_to(&mut cluster, format);
-        let record = &cluster.registry.agents[&agent];
-        let info = record.info.as_ref().expect("a record should have the agent's info");
-        assert_eq!((record.peer_ip.as_str(), info.machine_name()), expected);
-    }
+    let record = &cluster.registry.agents[&agent];
+    let info = record.info.as_ref().expect("a record should have the agent's info");
+    assert_eq!((record.peer_ip.as_str(), info.machine_name()), ("192.0.2.1", "worker"));
 
     cluster.input(Input::PortChecked { agent: agent.clone(), blocked: true });
     let address = Some(([192, 0, 2, 1], 5051).into());

@@ -69,7 +69,6 @@ struct World {
 impl World {
     fn new(agents: &[&str]) -> Self {
         let mut cluster = Cluster::new();
-        super::formats::raise_format(&mut cluster);
         let agents = agents.iter().map(|resources| cluster.agent(resources)).collect();
         World { cluster, agents, schedulers: Vec::new(), victims: Vec::new(), ending: Vec::new() }
     }

@@ -5,7 +5,10 @@ use mezzo_proto::storage::v1::{Command, CommandBatch, MasterRecord, PutFormat};
 
 use super::cluster::Cluster;
 use super::operator_commands::{assert_done, assert_refused, run_command};
-use crate::{Answer, Input, NEWEST_FORMAT, OperatorCommand, Refusal, TooNew, check_known};
+use crate::{
+    Answer, FIRST_FORMAT, Input, NEWEST_FORMAT as NEWEST, OLDEST_FORMAT, OperatorCommand, Refusal,
+    TooNew, TooOld, check_known, check_supported,
+};
 
 fn record_version(node_id: u64, release: &str, format: u32) -> OperatorCommand {
     let release = release.to_owned();
@@ -22,11 +25,10 @@ fn add_master(address: &str, release: &str, format: u32) -> OperatorCommand {
     OperatorCommand::AddMaster(MasterRecord { address, release, format, ..Default::default() })
 }
 
-/// Sets up three masters. The third reports no release or format, like the earliest releases.
+/// Sets up three masters whose log has no format yet. The format of the third master is unknown.
 fn mixed_cluster() -> Cluster {
     let mut cluster = Cluster::new();
-    for (node_id, format) in [(1, 2), (2, 2), (3, 0)] {
-        let release = if format == 0 { "" } else { "new" };
+    for (node_id, release, format) in [(1, "new", NEWEST), (2, "new", NEWEST), (3, "", 0)] {
         let joined =
             run_command(&mut cluster, add_master(&format!("m{node_id}:1"), release, format));
         assert_eq!(joined, Ok(Answer::Master { node_id }));
@@ -42,18 +44,16 @@ fn stored_versions(cluster: &Cluster) -> Vec<(&str, u32)> {
 #[test]
 fn format_is_raised_once_all_masters_support_it_and_never_lowered() {
     let mut cluster = mixed_cluster();
-    assert_done(&mut cluster, record_version(1, "newer", 2));
-    assert_eq!(cluster.registry.format(), 1);
-    assert_eq!(
-        stored_versions(&cluster),
-        [("", 0); 3],
-        "nothing should be written that an older master would lose"
-    );
+    assert_done(&mut cluster, record_version(1, "newer", NEWEST + 1));
+    assert_eq!(cluster.registry.format(), FIRST_FORMAT);
 
     let before = cluster.log.len();
-    assert_done(&mut cluster, record_version(3, "new", 2));
-    assert_eq!(cluster.registry.format(), 2);
-    assert_eq!(stored_versions(&cluster), [("newer", 2), ("new", 2), ("new", 2)]);
+    assert_done(&mut cluster, record_version(3, "new", NEWEST));
+    assert_eq!(cluster.registry.format(), NEWEST);
+    assert_eq!(
+        stored_versions(&cluster),
+        [("newer", NEWEST + 1), ("new", NEWEST), ("new", NEWEST)]
+    );
     assert!(
         matches!(cluster.log[before].command, Some(Kind::PutFormat(_))),
         "PutFormat is the first new command"
@@ -62,49 +62,41 @@ fn format_is_raised_once_all_masters_support_it_and_never_lowered() {
     // The next leader already knows the format, and does not rewrite unchanged records.
     let mut cluster = cluster.fail_over();
     let before = cluster.log.len();
-    assert_done(&mut cluster, record_version(3, "new", 2));
+    assert_done(&mut cluster, record_version(3, "new", NEWEST));
     assert_eq!(cluster.log.len(), before);
-    assert_done(&mut cluster, record_version(3, "old", 1));
-    assert_eq!((cluster.registry.format(), stored_versions(&cluster)[2]), (2, ("old", 1)));
+    assert_done(&mut cluster, record_version(3, "old", NEWEST - 1));
+    assert_eq!(cluster.registry.format(), NEWEST);
+    assert_eq!(stored_versions(&cluster)[2], ("old", NEWEST - 1));
 }
 
 #[test]
 fn masters_can_change_while_the_disk_is_full() {
     let mut cluster = mixed_cluster();
     cluster.input(Input::DiskSpace { shortage: Some(Refusal::unavailable("the disk is full")) });
-    let joined = run_command(&mut cluster, add_master("m4:1", "new", 2));
+    let joined = run_command(&mut cluster, add_master("m4:1", "new", NEWEST));
     assert_eq!(joined, Ok(Answer::Master { node_id: 4 }));
-    assert_done(&mut cluster, record_version(3, "new", 2));
+    assert_done(&mut cluster, record_version(3, "new", NEWEST));
     assert_done(&mut cluster, OperatorCommand::RemoveMaster(1));
 }
 
 #[test]
 fn older_master_cannot_join_after_format_is_raised() {
     let mut cluster = mixed_cluster();
-    assert_eq!(
-        run_command(&mut cluster, add_master("m4:1", "", 0)),
-        Ok(Answer::Master { node_id: 4 })
-    );
-    assert_done(&mut cluster, OperatorCommand::RemoveMaster(4));
-    assert_eq!(cluster.registry.format(), 1);
     assert_done(&mut cluster, OperatorCommand::RemoveMaster(3));
     assert_eq!(
         cluster.registry.format(),
-        2,
+        NEWEST,
         "the format rises once the only older master is removed"
     );
-    for format in [0, 1] {
-        assert_refused(
-            &mut cluster,
-            add_master("m5:1", "", format),
-            "supports only formats up to 1",
-        );
-    }
+
+    let older = NEWEST - 1;
+    let refusal = format!("supports only formats up to {older}");
+    assert_refused(&mut cluster, add_master("m4:1", "old", older), &refusal);
     assert_eq!(
-        run_command(&mut cluster, add_master("m5:1", "new", 3)),
-        Ok(Answer::Master { node_id: 5 })
+        run_command(&mut cluster, add_master("m4:1", "newer", NEWEST + 1)),
+        Ok(Answer::Master { node_id: 4 })
     );
-    assert_eq!(stored_versions(&cluster)[2], ("new", 3));
+    assert_eq!(stored_versions(&cluster)[2], ("newer", NEWEST + 1));
 }
 
 #[test]
@@ -113,21 +105,19 @@ fn rejects_unknown_commands_and_newer_formats() {
         commands: commands.into_iter().map(|command| Command { command }).collect(),
     };
     let format = |format| Some(Kind::PutFormat(PutFormat { format }));
-    assert_eq!(check_known(&batch(vec![format(1), format(2)]), 2), Ok(()));
-    assert_eq!(check_known(&batch(vec![format(2), None]), 2), Err(TooNew::Command));
-    let newer = NEWEST_FORMAT + 1;
-    let refusal = check_known(&batch(vec![format(newer)]), NEWEST_FORMAT);
-    assert_eq!(refusal, Err(TooNew::Format { found: newer, known: NEWEST_FORMAT }));
+    // The log of an upgraded cluster contains formats that are no longer supported.
+    assert_eq!(check_known(&batch(vec![format(4), format(NEWEST)]), NEWEST), Ok(()));
+    assert_eq!(check_known(&batch(vec![format(NEWEST), None]), NEWEST), Err(TooNew::Command));
+    let refusal = check_known(&batch(vec![format(NEWEST + 1)]), NEWEST);
+    assert_eq!(refusal, Err(TooNew::Format { found: NEWEST + 1, known: NEWEST }));
 }
 
-/// Lets the cluster use all features of this release.
-pub(super) fn raise_format(cluster: &mut Cluster) {
-    raise_format_to(cluster, NEWEST_FORMAT);
-}
-
-pub(super) fn raise_format_to(cluster: &mut Cluster, format: u32) {
-    if cluster.registry.masters.is_empty() {
-        run_command(cluster, add_master("m1:1", "new", format)).expect("the master should join");
+#[test]
+fn rejects_older_formats_but_not_a_missing_format() {
+    for format in [0, FIRST_FORMAT, OLDEST_FORMAT, NEWEST] {
+        assert_eq!(check_supported(format), Ok(()));
     }
-    assert_done(cluster, record_version(1, "new", format));
+    for found in FIRST_FORMAT + 1..OLDEST_FORMAT {
+        assert_eq!(check_supported(found), Err(TooOld { found }));
+    }
 }

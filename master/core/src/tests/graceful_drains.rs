@@ -4,14 +4,13 @@ use std::time::Duration;
 
 use mezzo_proto::internal::v1::LaunchPosition;
 use mezzo_proto::internal::v1::master_to_agent::Message as ToAgent;
-use mezzo_proto::storage::v1::MasterRecord;
 use mezzo_proto::v1::scheduler::call;
 use mezzo_proto::v1::{self, DrainState, TaskState};
 
 use super::agents::{RESOURCES, reported_task};
 use super::cluster::{Cluster, RunningTask, framework_info, running_task};
-use super::operator_commands::{assert_done, assert_refused, run_command};
-use crate::{LinkId, NEWEST_FORMAT, OperatorCommand, StreamId};
+use super::operator_commands::{assert_done, assert_refused};
+use crate::{LinkId, OperatorCommand, StreamId};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -26,10 +25,6 @@ fn drain(agent: &str) -> OperatorCommand {
 fn waiting_drain() -> RunningTask {
     let mut running = running_task();
     let RunningTask { cluster, agent, link, .. } = &mut running;
-    let master =
-        MasterRecord { address: "m:1".to_owned(), format: NEWEST_FORMAT, ..Default::default() };
-    run_command(cluster, OperatorCommand::AddMaster(master)).expect("the master joins");
-    assert_done(cluster, OperatorCommand::RecordMasterVersions(Vec::new()));
     assert_done(cluster, drain(agent));
     assert!(!got_drain(cluster, *link));
     running
@@ -42,12 +37,6 @@ fn got_drain(cluster: &mut Cluster, link: LinkId) -> bool {
 fn inverse_offer(cluster: &mut Cluster, stream: StreamId) -> v1::InverseOffer {
     let event = cluster.take_events(stream).into_iter().find_map(|event| event.inverse_offers);
     event.expect("an inverse offer").inverse_offers.remove(0)
-}
-
-#[test]
-fn needs_support_of_all_masters() {
-    let RunningTask { mut cluster, agent, .. } = running_task();
-    assert_refused(&mut cluster, drain(&agent), "not all masters");
 }
 
 #[test]

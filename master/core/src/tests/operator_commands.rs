@@ -241,7 +241,6 @@ fn quotas_are_checked_against_consumption_and_capacity() {
     let (_, agent) = cluster.agent("cpus:8;mem:1024");
     let offers = cluster.take_offers(stream);
     cluster.launch(stream, &id, &[&offers[0]], vec![task("t", &agent, "cpus:2;mem:32")]);
-    super::formats::raise_format(&mut cluster);
     assert_refused(
         &mut cluster,
         quotas(vec![quota("eng/web", NONE, 1.0)]),
@@ -261,12 +260,10 @@ fn quotas_are_checked_against_consumption_and_capacity() {
 }
 
 #[test]
-fn nested_guarantees_need_new_format_and_fit_into_ancestors() {
+fn nested_guarantees_fit_into_ancestors() {
     let mut cluster = Cluster::new();
     cluster.agent("cpus:8;mem:1024");
     let nested = || quotas(vec![quota("eng", 6.0, NONE), quota("eng/web/shop", 4.0, NONE)]);
-    assert_eq!(run_command(&mut cluster, nested()).unwrap_err().kind, RefusalKind::Conflict);
-    super::formats::raise_format(&mut cluster);
     assert_done(&mut cluster, nested());
     let mut cluster = cluster.fail_over();
     for change in [quota("eng/batch", 3.0, NONE), quota("eng", 3.0, NONE), quota("eng", NONE, 3.0)]

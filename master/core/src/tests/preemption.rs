@@ -29,9 +29,7 @@ struct Fixture {
 
 impl Fixture {
     fn new(agents: usize, batch_quota: QuotaConfig, web_guarantee: f64) -> Self {
-        let mut cluster = Cluster::new();
-        super::formats::raise_format(&mut cluster);
-        Self::fill(cluster, agents, batch_quota, web_guarantee)
+        Self::fill(Cluster::new(), agents, batch_quota, web_guarantee)
     }
 
     fn fill(
@@ -159,7 +157,6 @@ fn unused_offer_doubles_the_wait() {
 #[test]
 fn new_leader_preempts_only_after_all_agents_have_returned() {
     let mut cluster = Cluster::new();
-    super::formats::raise_format(&mut cluster);
     let (_, awaited) = cluster.agent("mem:1");
     let mut fixture = Fixture::fill(cluster.fail_over(), 1, preemptible(NONE), 1.0);
     let web = fixture.cluster.framework(demanding(1.0));
@@ -173,7 +170,6 @@ fn new_leader_preempts_only_after_all_agents_have_returned() {
 #[test]
 fn spares_task_with_persistent_volume() {
     let mut cluster = Cluster::new();
-    super::formats::raise_format(&mut cluster);
     let (stream, batch) = cluster.framework(in_role("batch"));
     let (link, agent) = cluster.agent("cpus:2;disk(batch):1");
     cluster.advance(STEP);

@@ -10,17 +10,10 @@ use mezzo_proto::v1::OperationState::{OperationFailed, OperationFinished};
 use mezzo_types::Resources;
 
 use super::cluster::{Cluster, RunningTask, framework_info, resources, running_task, task};
-use super::formats::raise_format;
 use super::operator_commands::{NONE, assert_done, quota};
 use crate::{Input, LinkId, OperatorCommand, Refusal, RequestId};
 
 const REQUEST: RequestId = RequestId(1);
-
-fn fixture() -> RunningTask {
-    let mut fixture = running_task();
-    raise_format(&mut fixture.cluster);
-    fixture
-}
 
 /// Starts a resize as an operator, and returns the UUID of its operation.
 fn resize(fixture: &mut RunningTask, text: &str) -> Result<Bytes, Refusal> {
@@ -62,7 +55,7 @@ fn task_holds_the_larger_amounts_until_the_outcome_even_after_failover() {
         (Some(OperationFinished), "cpus:0.5;mem:64"),
         (Some(OperationFailed), "cpus:1"),
     ] {
-        let mut fixture = fixture();
+        let mut fixture = running_task();
         let uuid = resize(&mut fixture, "cpus:0.5;mem:64").unwrap();
         assert_refused(&mut fixture, "cpus:2", "is pending");
         if let Some(state) = outcome {
@@ -76,7 +69,7 @@ fn task_holds_the_larger_amounts_until_the_outcome_even_after_failover() {
 
 #[test]
 fn growth_rescinds_offers_and_is_freed_with_the_task() {
-    let mut fixture = fixture();
+    let mut fixture = running_task();
     fixture.cluster.advance(Duration::from_secs(6));
     let uuid = resize(&mut fixture, "cpus:4").unwrap();
     let RunningTask { mut cluster, stream, id, link, .. } = fixture;
@@ -96,8 +89,7 @@ fn growth_rescinds_offers_and_is_freed_with_the_task() {
 
 #[test]
 fn refusals_name_their_cause() {
-    assert_refused(&mut running_task(), "cpus:2", "registry format 4");
-    let mut fixture = fixture();
+    let mut fixture = running_task();
     assert_refused(&mut fixture, "cpus:5", "needs 4 more cpus, but the agent has 3");
     assert_refused(&mut fixture, "disk:5", "only 'cpus' and 'mem'");
     assert_refused(&mut fixture, "cpus(web):2", "differs from the task's");
@@ -113,7 +105,6 @@ fn refusals_name_their_cause() {
 #[test]
 fn agent_of_an_older_release_gets_no_resize() {
     let (mut cluster, link) = (Cluster::new(), LinkId(1));
-    raise_format(&mut cluster);
     let info = v1::AgentInfo {
         hostname: "host".to_owned(),
         resources: resources("cpus:4"),

@@ -94,11 +94,9 @@ fn list(include_unreadable: bool) -> state::call::Call {
 }
 
 #[tokio::test]
-async fn marked_value_is_plain_only_without_key_or_format() {
-    for (format, key, is_encrypted) in
-        [(SECRETS_FORMAT, "a", true), (SECRETS_FORMAT, "", false), (SECRETS_FORMAT - 1, "a", false)]
-    {
-        let masters = Masters::with_format(format);
+async fn marked_value_is_plain_only_without_key() {
+    for (key, is_encrypted) in [("a", true), ("", false)] {
+        let masters = Masters::new();
         call_state(&masters, key, write_password()).await.unwrap();
         let entry = call_state(&masters, key, list(false)).await.unwrap().remove(0);
         assert_eq!((entry.value, entry.encrypted), ("hunter2".into(), is_encrypted));

@@ -13,11 +13,6 @@ use crate::StateError;
 pub enum NetworkError {
     #[error("the cluster network is off; run `mezzo cluster network enable`")]
     Off,
-    #[error(
-        "the cluster network needs registry format 5; upgrade all masters, and start them without \
-         --cluster-format-max"
-    )]
-    OldFormat,
     #[error("invalid range '{range}': {rule}")]
     Range { range: String, rule: AddressRangeError },
     #[error("invalid port {0}: must be between {min} and {max}", min = TUNNEL_PORTS.start(), max = TUNNEL_PORTS.end())]
@@ -48,9 +43,7 @@ impl From<NetworkError> for Refusal {
         let kind = match error {
             State(error) => return error.into(),
             Range { .. } | Port(_) | NoTunnel | VipOverlap { .. } => RefusalKind::Invalid,
-            Off | OldFormat | RouteOverlap { .. } | InUse { .. } | NotRegistered => {
-                RefusalKind::Conflict
-            }
+            Off | RouteOverlap { .. } | InUse { .. } | NotRegistered => RefusalKind::Conflict,
         };
         Self::new(kind, error)
     }

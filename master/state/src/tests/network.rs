@@ -71,8 +71,6 @@ impl World {
             self.state.observe(&framework(name, name, name));
         }
         self.state.lead(Now::default(), &self.counters);
-        self.state.allow_writes();
-        self.state.allow_network();
         self.heard = Heard::default();
         self.memberships.clear();
         self.end_round();

@@ -8,20 +8,13 @@
 //!
 //! | format | what came with it |
 //! |---|---|
-//! | 1 | everything that is not named below |
-//! | 2 | the format itself ([`PutFormat`]), [`Feature::MasterVersions`], [`Feature::Digests`] |
-//! | 3 | [`Feature::FrameworkState`], [`Feature::GracefulDrains`] |
-//! | 4 | [`Feature::Resize`], [`Feature::NestedQuotas`] |
-//! | 5 | [`Feature::AgentContacts`], [`Feature::ClusterNetwork`], and secrets ([`SECRETS_FORMAT`]) |
-//! | 6 | the keys and tokens of routers ([`ROUTERS_FORMAT`]) |
+//! | 6 | everything that Mezzo 0.2 stores |
 //!
-//! To add a command or field: extend this table, raise [`NEWEST_FORMAT`] (once per release), add a
-//! [`Feature`], and check [`Master::supports`] before writing it. This includes new fields of existing
-//! commands, which older masters would drop.
+//! To add a command or field, follow `docs/checklists/registry-format.md`. This includes new fields
+//! of existing commands, which older masters would drop.
 
 use mezzo_proto::storage::v1::command::Command as Kind;
 use mezzo_proto::storage::v1::{CommandBatch, MasterRecord, PutFormat, PutMasters};
-use mezzo_types::Position;
 
 use crate::master::Master;
 use crate::operator::Outcome;
@@ -39,47 +32,6 @@ pub const OLDEST_FORMAT: u32 = 6;
 
 /// The format of a cluster whose log has not set a format yet.
 pub const FIRST_FORMAT: u32 = 1;
-
-/// The first format with secrets and encrypted values. An older leader would hand out their ciphertext. The secret
-/// store is outside the core, and checks the format itself.
-pub const SECRETS_FORMAT: u32 = 5;
-
-/// The first format with the keys and tokens of routers, whose records an older leader cannot parse.
-pub const ROUTERS_FORMAT: u32 = 6;
-
-/// A feature that older masters do not support.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Feature {
-    /// The registry stores each master's release and the newest registry format that the master supports. A new leader
-    /// thus knows both even for masters that are down.
-    MasterVersions,
-    /// Agents may reregister with a task digest instead of task lists. Every master must support this, because any
-    /// master may be the leader when an agent reregisters.
-    Digests,
-    /// The registry stores keys, leases and DNS names for frameworks.
-    FrameworkState,
-    /// A drain can have a `move_timeout`. An older leader would kill the tasks at once.
-    GracefulDrains,
-    /// The registry stores resizes of tasks.
-    Resize,
-    /// Sub-roles can have quotas, and a quota can be `preemptible`.
-    NestedQuotas,
-    /// The registry stores each agent's source address and machine name, and whether probes reach the agent.
-    AgentContacts,
-    /// The registry stores the cluster network, and published names can have cluster names.
-    ClusterNetwork,
-}
-
-impl Feature {
-    const fn since(self) -> u32 {
-        match self {
-            Self::MasterVersions | Self::Digests => 2,
-            Self::FrameworkState | Self::GracefulDrains => 3,
-            Self::Resize | Self::NestedQuotas => 4,
-            Self::AgentContacts | Self::ClusterNetwork => 5,
-        }
-    }
-}
 
 /// The reason why this master cannot apply a log entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -143,51 +95,6 @@ impl Registry {
 }
 
 impl Master {
-    /// Returns whether all masters support the feature, so that it may be used.
-    pub(super) fn supports(&self, feature: Feature) -> bool {
-        self.masters.format >= feature.since()
-    }
-
-    /// Returns whether agents may reregister with a task digest.
-    pub(crate) fn accepts_digests(&self) -> bool {
-        self.supports(Feature::Digests)
-    }
-
-    /// Returns whether the shell may send [`Input::PutState`](crate::Input::PutState).
-    pub fn replicates_framework_state(&self) -> bool {
-        self.supports(Feature::FrameworkState)
-    }
-
-    /// Returns whether the shell may store the records of the cluster network.
-    pub fn supports_cluster_network(&self) -> bool {
-        self.supports(Feature::ClusterNetwork)
-    }
-
-    /// Returns whether a drain may wait for frameworks.
-    pub(crate) fn supports_graceful_drains(&self) -> bool {
-        self.supports(Feature::GracefulDrains)
-    }
-
-    /// Returns whether tasks may be resized.
-    pub(crate) fn supports_resize(&self) -> bool {
-        self.supports(Feature::Resize)
-    }
-
-    /// Returns whether quotas may be nested or preemptible.
-    pub(crate) fn supports_nested_quotas(&self) -> bool {
-        self.supports(Feature::NestedQuotas)
-    }
-
-    /// Returns whether the records of agents may have `peer_ip`, `port_blocked` and `info.machine_name`.
-    pub(crate) fn stores_contacts(&self) -> bool {
-        self.supports(Feature::AgentContacts)
-    }
-
-    /// Returns the log position that must be committed before agents may use the features of the current format.
-    pub(crate) fn format_since(&self) -> Position {
-        self.masters.format_since
-    }
-
     /// Checks whether a master that supports formats up to `format` may join.
     pub(super) fn check_joining_master(&self, format: u32) -> Result<(), Refusal> {
         let format = format.max(FIRST_FORMAT);
@@ -211,22 +118,13 @@ impl Master {
             if (&master.release, master.format) != (&release, format) {
                 master.release = release;
                 master.format = format;
-                changed.push(node_id);
+                changed.push(master.clone());
             }
         }
-        // The fields `release` and `format` may be written to the registry only once the cluster supports
-        // `Feature::MasterVersions`. So write the records of all masters when that feature becomes available, and only
-        // the changed records afterwards.
-        let were_written = self.supports(Feature::MasterVersions);
+
         self.raise_format();
-        if self.supports(Feature::MasterVersions) {
-            let needs_write =
-                |master: &&MasterRecord| !were_written || changed.contains(&master.node_id);
-            let masters: Vec<MasterRecord> =
-                self.masters.by_node.values().filter(needs_write).cloned().collect();
-            if !masters.is_empty() {
-                self.output.persist(Kind::PutMasters(PutMasters { masters }));
-            }
+        if !changed.is_empty() {
+            self.output.persist(Kind::PutMasters(PutMasters { masters: changed }));
         }
         Ok(self.output.last_position())
     }
@@ -240,8 +138,7 @@ impl Master {
         let common = common.min(NEWEST_FORMAT);
         if common > self.masters.format {
             self.masters.format = common;
-            self.masters.format_since =
-                self.output.persist(Kind::PutFormat(PutFormat { format: common }));
+            self.output.persist(Kind::PutFormat(PutFormat { format: common }));
         }
     }
 }

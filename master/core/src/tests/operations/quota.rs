@@ -151,7 +151,6 @@ fn rejects_reservation_that_takes_offered_guarantee_of_other_role() {
 #[test]
 fn reservation_leaves_room_for_guarantee_of_sibling() {
     let mut fixture = fixture_with_limit(NO_QUOTA_UPDATES);
-    crate::tests::formats::raise_format(&mut fixture.cluster);
     assert_done(&mut fixture.cluster, quotas(vec![quota("web/a", 1.0, NONE)]));
     let mut reserves = |role| fixture.cluster.operate(&fixture.agent, reserve_cpu(&[role])).is_ok();
     assert!(reserves("web/b"));

@@ -118,10 +118,6 @@ fn refused_settings_change_nothing() {
     world.update(r#"{"enable":true,"force":true}"#).unwrap();
     world.update(r#"{"isolate_roles":true}"#).expect("the range should not be checked again");
     assert_eq!(world.memberships["a"].subnet, "10.192.0.0/22");
-
-    let request = UpdateNetworkRequest { enable: true, ..UpdateNetworkRequest::default() };
-    let during_upgrade = State::default().update_network(&world.machines, &request);
-    assert_eq!(during_upgrade, Err(NetworkError::OldFormat));
 }
 
 #[test]
