@@ -93,7 +93,7 @@ impl Master {
                     .map(|(executor, _)| executor.into())
                     .collect(),
                 unavailability,
-                lacks_cluster_network: (!agent.supports_cluster_network()).then_some(true),
+                lacks_cluster_network: None,
                 volume_drivers: agent.volume_drivers(&allocation.role),
             };
             let encoded = offer.encode_to_vec();

@@ -9,6 +9,7 @@ use mezzo_access::{AuditGuard, Caller, SocketAddresses, may_log_refusal};
 use mezzo_authorization::Action;
 use mezzo_http_server::{Charge, Confidential, Messages, for_same_connection, send_messages};
 use mezzo_master_authority::{Authority, AuthorityError};
+use mezzo_master_core::OLDEST_RELEASE;
 use mezzo_master_secrets::{Delivery, Secrets};
 use mezzo_proto::decoded_size;
 use mezzo_proto::grpc::refusal;
@@ -187,7 +188,26 @@ async fn forward(
         if let Some(authority) = &authority {
             Box::pin(check_host(authority, principal, &message)).await?;
         }
+        check_release(&message).map_err(|error| Status::invalid_argument(error.to_string()))?;
         sender.send(message, memory).await.map_err(unavailable)?;
+    }
+    Ok(())
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the agent's release is older than {OLDEST_RELEASE}, the oldest that this master supports; \
+     install Mezzo {OLDEST_RELEASE} on the agent's machine"
+)]
+struct AgentTooOld;
+
+/// Refuses the registration of an agent from before [`OLDEST_RELEASE`], which reports no release.
+/// The agent keeps its tasks, and tries again.
+fn check_release(message: &AgentToMaster) -> Result<(), AgentTooOld> {
+    if let Some(agent_to_master::Message::Register(register)) = &message.message
+        && register.release.is_empty()
+    {
+        return Err(AgentTooOld);
     }
     Ok(())
 }

@@ -1,9 +1,11 @@
-//! A rolling upgrade of the masters while tasks run, and the refusal of older data.
+//! A rolling upgrade of the masters while tasks run, and the refusal of older data and agents.
 //!
 //! This build, held at the oldest supported registry format, stands in for the older release. The
 //! suite `upgrade` uses the real previous release.
 
-use mezzo_master_core::{NEWEST_FORMAT, OLDEST_FORMAT};
+use mezzo_master_core::{NEWEST_FORMAT, OLDEST_FORMAT, OLDEST_RELEASE};
+use mezzo_proto::internal::v1::agent_link_client::AgentLinkClient;
+use mezzo_proto::internal::v1::{AgentToMaster, agent_to_master};
 use mezzo_proto::storage::v1::PutFormat;
 use mezzo_sdk::v1::TaskState;
 use mezzo_store::{Batch, Layout, Store};
@@ -102,4 +104,19 @@ fn master_refuses_registry_format_of_unsupported_release() {
 
     let error = masters.startup_error(0, &[], &[]).expect("the master should refuse to start");
     assert!(error.contains(&format!("the registry has format {old_format}")), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn master_refuses_agent_that_reports_no_release() {
+    let mut masters = Masters::prepare(1).expect("the master should be set up");
+    masters.start(0, &[]).expect("the master should start");
+    masters.leader().expect("the master should lead");
+
+    let channel = tonic::transport::Channel::from_shared(format!("http://{}", masters.address(0)));
+    let channel = channel.expect("a valid address").connect().await.expect("connects");
+    let message = Some(agent_to_master::Message::Register(Box::default()));
+    let mut client = AgentLinkClient::new(channel);
+    let link = client.connect(tokio_stream::once(AgentToMaster { message })).await;
+    let refusal = link.expect("the link opens").into_inner().message().await.expect_err("refused");
+    assert!(refusal.message().contains(&format!("older than {OLDEST_RELEASE}")), "{refusal}");
 }

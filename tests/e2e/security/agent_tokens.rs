@@ -55,6 +55,7 @@ impl Spy {
                 ..v1::AgentInfo::default()
             }),
             boot_id: "boot".to_owned(),
+            release: env!("CARGO_PKG_VERSION").to_owned(),
             ip: "127.0.0.1".to_owned(),
             ..Register::default()
         };

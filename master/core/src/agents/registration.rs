@@ -235,8 +235,6 @@ impl Master {
         agent.ip = register.ip.clone();
         agent.supports_preemption = register.supports_preemption;
         agent.reports_ended_frameworks = register.reports_ended_frameworks;
-        agent.resizes_tasks = register.resizes_tasks;
-        agent.supports_cluster_network = register.supports_cluster_network;
         agent.volume_drivers = VolumeDrivers::new(&register.volume_drivers);
         agent.owes_completed_tasks &= register.lists_completed_tasks;
         agent.registered_unix_ns = now.unix_ns;

@@ -25,8 +25,8 @@ const HOLDERS_MAX: usize = 100;
 
 impl Master {
     /// Keeps the resources of a removed framework's task or executor allocated until the agent reports that the
-    /// framework's tasks have ended. Agents of earlier releases send no such report, so their resources are released
-    /// immediately.
+    /// framework's tasks have ended. Releases the resources immediately if the agent has not
+    /// registered with this leader.
     pub(crate) fn release_when_ended(
         &mut self,
         now: Now,

@@ -424,8 +424,6 @@ impl Cluster {
         });
         register.reports_ended_frameworks = true;
         register.supports_preemption = true;
-        register.resizes_tasks = true;
-        register.supports_cluster_network = true;
         self.send_from_agent(link, ToMaster::Register(Box::new(register)));
         let messages = self.take_messages(link);
         let Some(ToAgent::Registered(registered)) = messages.first() else {

@@ -4,14 +4,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use mezzo_proto::internal::v1::master_to_agent::Message as ToAgent;
-use mezzo_proto::internal::v1::{Register, agent_to_master};
 use mezzo_proto::v1;
 use mezzo_proto::v1::OperationState::{OperationFailed, OperationFinished};
 use mezzo_types::Resources;
 
-use super::cluster::{Cluster, RunningTask, framework_info, resources, running_task, task};
+use super::cluster::{Cluster, RunningTask, resources, running_task};
 use super::operator_commands::{NONE, assert_done, quota};
-use crate::{Input, LinkId, OperatorCommand, Refusal, RequestId};
+use crate::{Input, OperatorCommand, Refusal, RequestId};
 
 const REQUEST: RequestId = RequestId(1);
 
@@ -100,32 +99,4 @@ fn refusals_name_their_cause() {
     fixture.cluster.input(Input::Acls(acls.parse::<mezzo_authorization::Acls>().unwrap().into()));
     assert_refused(&mut fixture, "cpus:2", "no live task that you may resize");
     assert_holds(&fixture.cluster, "cpus:1");
-}
-
-#[test]
-fn agent_of_an_older_release_gets_no_resize() {
-    let (mut cluster, link) = (Cluster::new(), LinkId(1));
-    let info = v1::AgentInfo {
-        hostname: "host".to_owned(),
-        resources: resources("cpus:4"),
-        ..Default::default()
-    };
-    let register = Register {
-        agent_info: Some(info),
-        ip: "10.0.0.7".to_owned(),
-        boot_id: "boot-1".to_owned(),
-        ..Register::default()
-    };
-    cluster.send_from_agent(link, agent_to_master::Message::Register(Box::new(register)));
-    let (stream, id) = cluster.framework(framework_info(true));
-    cluster.advance(Duration::from_secs(1));
-    let offer = cluster.take_offers(stream).remove(0);
-    let agent = offer.agent_id.value.clone();
-    cluster.launch(stream, &id, &[&offer], vec![task("t", &agent, "cpus:1")]);
-    cluster.update(link, &id, "t", v1::TaskState::TaskRunning, 1);
-    assert_refused(
-        &mut RunningTask { cluster, stream, id, link, agent },
-        "cpus:2",
-        "upgrade the agent",
-    );
 }

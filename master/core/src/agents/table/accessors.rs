@@ -92,25 +92,16 @@ impl Agent {
         self.ending_resources.values()
     }
 
-    /// Returns whether the agent reports when the tasks of a removed framework have ended. Agents of earlier releases
-    /// do not.
+    /// Returns whether the agent reports when the tasks of a removed framework have ended. False
+    /// until the agent has registered with this leader.
     pub(crate) fn reports_ended_frameworks(&self) -> bool {
         self.reports_ended_frameworks
     }
 
-    /// Returns whether the agent evicts containers on request. Agents of earlier releases do not.
+    /// Returns whether the agent evicts containers on request. False until the agent has
+    /// registered with this leader.
     pub(crate) fn supports_preemption(&self) -> bool {
         self.supports_preemption
-    }
-
-    /// Returns whether the agent can resize tasks. Agents of earlier releases cannot.
-    pub(crate) fn resizes_tasks(&self) -> bool {
-        self.resizes_tasks
-    }
-
-    /// Returns whether the agent's release has the network `cluster`.
-    pub(crate) fn supports_cluster_network(&self) -> bool {
-        self.supports_cluster_network
     }
 
     /// Returns the drivers of external volumes that `role` may use on the agent.

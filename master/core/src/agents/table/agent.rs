@@ -72,10 +72,8 @@ pub(crate) struct Agent {
     pub(in crate::agents) executors: BTreeMap<ExecutorKey, Executor>,
     /// Resources that the tasks and executors of removed frameworks hold until the agent reports that they have ended.
     pub(in crate::agents) ending_resources: BTreeMap<FrameworkId, Resources>,
-    /// True if the agent reports when the tasks of a removed framework have ended. Agents of earlier releases do not.
+    /// True if the agent reports when the tasks of a removed framework have ended.
     pub(in crate::agents) reports_ended_frameworks: bool,
-    pub(in crate::agents) resizes_tasks: bool,
-    pub(in crate::agents) supports_cluster_network: bool,
     pub(in crate::agents) volume_drivers: VolumeDrivers,
     /// Limits how often the agent reports its problems.
     pub(in crate::agents) problem_reports: TokenBucket,
@@ -141,8 +139,6 @@ impl Agent {
             executors: BTreeMap::new(),
             ending_resources: BTreeMap::new(),
             reports_ended_frameworks: false,
-            resizes_tasks: false,
-            supports_cluster_network: false,
             volume_drivers: VolumeDrivers::default(),
             problem_reports: TokenBucket::default(),
             owes_completed_tasks: false,

@@ -89,8 +89,6 @@ fn check_task(task: &Task, agent: &Agent) -> Result<(), Refusal> {
         invalid!("the task shares the container of a custom executor; launch a new task instead")
     } else if agent.link().is_none() {
         disconnected()
-    } else if !agent.resizes_tasks() {
-        conflict!("the task's agent is too old to resize tasks; upgrade the agent")
     } else if task.state != v1::TaskState::TaskRunning || !task.described || !task.holds_resources {
         not_running()
     } else if task.is_resizing {
