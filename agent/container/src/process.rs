@@ -84,9 +84,7 @@ pub struct ProcessSpec {
     /// so capabilities in the container give no control over them.
     #[prost(bool, tag = "23")]
     pub user_namespace: bool,
-    /// Gives the container a network with only a loopback interface. Only agents of the previous release set this field.
-    #[prost(bool, tag = "24")]
-    pub network_namespace: bool,
+    // Tag 24 is retired.
     /// Size of the private `/dev/shm`; 0 for the kernel's default.
     #[prost(uint64, tag = "25")]
     pub shm_bytes: u64,

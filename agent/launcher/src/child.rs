@@ -7,8 +7,7 @@ use std::path::Path;
 
 use mezzo_agent_container::Namespaces;
 use mezzo_agent_sys::{
-    KeptFds, Parent, bring_loopback_up, execute, fork, fork_into_namespaces,
-    kill_unless_exec_within, proc_directory,
+    KeptFds, Parent, execute, fork, fork_into_namespaces, kill_unless_exec_within, proc_directory,
 };
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, open};
@@ -144,8 +143,6 @@ fn prepare(
     set_oom_score(child_context, spec.oom_score_adj.min(1000))?;
     if let Some(namespace) = &files.network_namespace {
         setns(namespace, CloneFlags::CLONE_NEWNET).map_err(failed_at(Step::Network))?;
-    } else if spec.network_namespace {
-        isolate_network().map_err(|error| Failure::new(Step::Network, errno_of(&error)))?;
     }
     if spec.mount_namespace {
         file_systems::set_up(plan)?;
@@ -165,15 +162,6 @@ fn prepare(
         write(file, &spec.late_limit).map_err(failed_at(Step::Limits))?;
     }
     Ok(proc_socket)
-}
-
-/// Moves this process into a network with only a loopback interface.
-fn isolate_network() -> io::Result<()> {
-    unshare(CloneFlags::CLONE_NEWNET)?;
-    // Let unprivileged processes bind ports below 1024. The host's user namespace owns this network namespace, so a
-    // task in its own user namespace cannot have `CAP_NET_BIND_SERVICE` here.
-    std::fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0")?;
-    bring_loopback_up()
 }
 
 /// Tells the agent that the container is ready for its isolators, and waits for the agent's reply that they have

@@ -141,7 +141,7 @@ impl LauncherClient {
         files: &LaunchFiles<BorrowedFd<'_>>,
         done: impl FnOnce(Outcome<i32>) + Send + 'static,
     ) {
-        spec.features = Features::required_by(&spec).0;
+        spec.features = Features::BASELINE.0;
         self.request(Call::Launch(spec), &files.descriptors(), PendingCall::Done(Box::new(done)));
     }
 
@@ -184,8 +184,7 @@ impl LauncherClient {
         self.call_and_wait(Call::Kill(container_call(container, 0)))
     }
 
-    /// Returns the launcher's pid and the version of its state format. An old launcher that does not support in-place
-    /// upgrades refuses this call with `Invalid`.
+    /// Returns the launcher's pid and the version of its state format.
     pub fn hello(&self) -> Outcome<LauncherInfo> {
         wait(|callback| self.request(Call::Hello(Empty {}), &[], PendingCall::Hello(callback)))
     }

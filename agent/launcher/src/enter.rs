@@ -108,21 +108,13 @@ impl EnterSpec<'_> {
             session: self.session.is_some(),
             terminal: self.session.is_some_and(|session| session.terminal),
             executable: self.executable().is_some(),
+            features: Features::BASELINE.0,
             ..EnterCall::default()
         };
         match &self.run_as {
             RunAs::Container(container) => call.container.clone_from(container),
             RunAs::Context(context) => context.apply(&mut call),
         }
-        let features = Features::of([
-            (Features::SESSIONS, call.session),
-            (Features::CONTEXT, !call.container.is_empty()),
-            (Features::SYSTEM_CALLS, !call.system_calls.is_empty()),
-            (Features::NO_NEW_PRIVILEGES, call.no_new_privileges),
-            (Features::IMAGES, call.user_namespace || !call.working_directory.is_empty()),
-            (Features::LIMITS, !call.rlimits.is_empty() || call.ambient_capabilities != 0),
-        ]);
-        call.features = features.0;
         Call::Enter(call)
     }
 

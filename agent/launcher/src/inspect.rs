@@ -10,7 +10,7 @@ use crate::wire::{Call, Request};
 /// Decodes and validates a client's packet as the launcher does. Returns whether the packet is valid.
 pub fn inspect_packet(packet: &[u8], descriptors: Vec<OwnedFd>) -> bool {
     match parse_packet::<Request>(packet, descriptors) {
-        Ok(Some((Request { call, .. }, descriptors))) => match call.map(Call::into_current) {
+        Ok(Some((Request { call, .. }, descriptors))) => match call {
             Some(Call::Launch(call)) => ExecPlan::new(call, descriptors).is_ok(),
             Some(Call::Enter(call)) => EnterPlan::new(call, descriptors).is_ok(),
             _ => true,

@@ -341,7 +341,7 @@ impl Server {
 
     fn handle(&mut self, requester: u64, request: Request, descriptors: Vec<OwnedFd>) -> CallReply {
         let done = CallReply::Done { pid: 0 };
-        let call = request.call.map(Call::into_current);
+        let call = request.call;
         let unsupported = call.as_ref().map(Call::unsupported).unwrap_or_default();
         if !unsupported.is_empty() {
             return CallReply::Unsupported(unsupported);
@@ -382,9 +382,8 @@ impl Server {
                     CallReply::from((RefusalCode::Running, message))
                 }
             },
-            // The request is empty, or has a type that only a newer agent knows. Request types of older agents never
-            // get here, because `Call::into_current` has translated them.
-            _ => CallReply::from((RefusalCode::Invalid, UNKNOWN_REQUEST.to_owned())),
+            // The request is empty, or has a type that only a newer agent knows.
+            None => CallReply::from((RefusalCode::Invalid, UNKNOWN_REQUEST.to_owned())),
         }
     }
 

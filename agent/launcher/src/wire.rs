@@ -22,16 +22,13 @@ pub struct Request {
     /// Request number that the client chooses; the reply repeats it.
     #[prost(uint64, tag = "1")]
     pub sequence: u64,
-    #[prost(oneof = "Call", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18")]
+    /// Tags 2 and 10 to 13 are retired, and must not be reused.
+    #[prost(oneof = "Call", tags = "3, 4, 5, 6, 7, 8, 9, 14, 15, 16, 17, 18")]
     pub call: Option<Call>,
 }
 
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum Call {
-    /// A launch request from an older agent that does not send [`Features`]. The other `Old…` variants come from
-    /// such agents too. [`Call::into_current`] translates them to the current variants.
-    #[prost(message, tag = "2")]
-    OldLaunch(ProcessSpec),
     #[prost(message, tag = "3")]
     List(Empty),
     #[prost(message, tag = "4")]
@@ -48,14 +45,6 @@ pub enum Call {
     /// executes that binary, which then sends the reply.
     #[prost(message, tag = "9")]
     Upgrade(Empty),
-    #[prost(message, tag = "10")]
-    OldEnter(EnterCall),
-    #[prost(message, tag = "11")]
-    OldLaunchConfined(ProcessSpec),
-    #[prost(message, tag = "12")]
-    OldLaunchFiltered(ProcessSpec),
-    #[prost(message, tag = "13")]
-    OldEnterFiltered(EnterCall),
     /// Starts a container. To support a new kind of container, add a flag to [`Features`] instead of a new request
     /// type.
     #[prost(message, tag = "14")]
@@ -78,17 +67,6 @@ pub enum Call {
 }
 
 impl Call {
-    /// Translates the request of an older agent to its current equivalent, which differs only in its protobuf tag.
-    pub fn into_current(self) -> Call {
-        match self {
-            Call::OldLaunch(call)
-            | Call::OldLaunchConfined(call)
-            | Call::OldLaunchFiltered(call) => Call::Launch(call),
-            Call::OldEnter(call) | Call::OldEnterFiltered(call) => Call::Enter(call),
-            call => call,
-        }
-    }
-
     /// Features that the request requires and this launcher does not support.
     pub fn unsupported(&self) -> Features {
         match self {
@@ -307,31 +285,4 @@ pub enum State {
     Running = 2,
     Failed = 3,
     Exited = 4,
-}
-
-#[cfg(test)]
-mod tests {
-    use prost::Message;
-
-    use super::*;
-
-    #[test]
-    fn accepts_requests_of_older_agents() {
-        let launch = ProcessSpec { container: "c".into(), ..ProcessSpec::default() };
-        let enter = EnterCall { program: b"sh".to_vec(), ..EnterCall::default() };
-        let old = [
-            (Call::OldLaunch(launch.clone()), Call::Launch(launch.clone())),
-            (Call::OldLaunchConfined(launch.clone()), Call::Launch(launch.clone())),
-            (Call::OldLaunchFiltered(launch.clone()), Call::Launch(launch)),
-            (Call::OldEnter(enter.clone()), Call::Enter(enter.clone())),
-            (Call::OldEnterFiltered(enter.clone()), Call::Enter(enter)),
-        ];
-        for (sent, expected) in old {
-            let bytes = Request { sequence: 1, call: Some(sent) }.encode_to_vec();
-            let request = Request::decode(bytes.as_slice()).expect("decode");
-            let call = request.call.expect("a call").into_current();
-            assert!(call.unsupported().is_empty());
-            assert_eq!(call, expected);
-        }
-    }
 }

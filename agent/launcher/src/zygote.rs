@@ -195,7 +195,7 @@ fn event_loop(socket: &OwnedFd, child_context: &ChildContext) -> io::Result<()> 
 fn run(request: &[u8], descriptors: Vec<OwnedFd>, child_context: &ChildContext) -> Option<i32> {
     let (request, mut descriptors) = parse_packet::<Request>(request, descriptors).ok()??;
     let status = descriptors.pop()?;
-    let Call::Launch(mut spec) = request.call?.into_current() else { return None };
+    let Call::Launch(mut spec) = request.call? else { return None };
     // Do not apply the seccomp filter and the capability bounding set again: this process has inherited both from the
     // zygote. The exception is a container with a user namespace, because entering the namespace resets the bounding
     // set.

@@ -17,7 +17,6 @@
 //! - [`copy_mount`], [`attach_mount`], [`forbid`], [`allow_writing`]: descriptor-based mounts and mount attributes;
 //! - [`create_user_namespace`], [`map_ids`]: user namespaces and idmapped mounts;
 //! - [`set_resource_limit`], [`hard_resource_limit`]: resource limits, identified by their `RLIMIT_…` numbers;
-//! - [`bring_loopback_up`]: activating the loopback interface of a new network namespace;
 //! - [`disable_checksum_offload`]: making the kernel compute the checksums of an interface's packets;
 //! - [`listen_queue`](fn@listen_queue): waiting and dropped connections of a listening socket;
 //! - [`send_queue_bytes`]: the data that a socket has not delivered yet;
@@ -90,7 +89,7 @@ pub use mounts::{
     copy_mount, create_tmpfs, forbid, forbid_at, forbid_only_at, in_mount_namespace, map_ids,
     seal_read_only,
 };
-pub use net::{bring_loopback_up, disable_checksum_offload, tcp_socket_in_namespace};
+pub use net::{disable_checksum_offload, tcp_socket_in_namespace};
 pub use nsenter::{fork_into_namespaces, proc_directory};
 pub use open_files::{grow_descriptor_table, limit_open_files};
 pub use packet::{MAX_DESCRIPTORS, Packet, receive_packet, send_packet};

@@ -47,16 +47,3 @@ pub fn disable_checksum_offload(interface: &str) -> io::Result<()> {
     let result = unsafe { libc::ioctl(socket.as_raw_fd(), libc::SIOCETHTOOL, &raw mut request) };
     if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
-
-/// Activates the loopback interface of this process' network namespace.
-pub fn bring_loopback_up() -> io::Result<()> {
-    let socket = std::os::unix::net::UnixDatagram::unbound()?;
-    let mut request = libc::ifreq {
-        ifr_name: [0; _],
-        ifr_ifru: libc::__c_anonymous_ifr_ifru { ifru_flags: libc::IFF_UP as libc::c_short },
-    };
-    request.ifr_name[..2].copy_from_slice(&b"lo".map(|byte| byte as libc::c_char));
-    // SAFETY: this request reads one `ifreq`, whose name ends with a zero byte.
-    let result = unsafe { libc::ioctl(socket.as_raw_fd(), libc::SIOCSIFFLAGS, &raw const request) };
-    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
-}

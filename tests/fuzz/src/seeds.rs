@@ -491,13 +491,11 @@ pub(super) fn launcher_packets() -> Vec<Vec<u8>> {
     let request = |call: u32, body: &[u8]| [vec![5, 0, 0x08, 9], text(call, body)].concat();
     let by_name = text(1, b"c1");
     vec![
-        request(2, &launch),
         request(3, b""),
         request(4, &by_name),
         request(5, &[by_name.clone(), vec![0x10, 15]].concat()),
         request(6, &by_name),
         request(7, b""),
-        request(10, &enter),
         request(14, &[launch, vec![0x88, 1, 7]].concat()),
         request(15, &[enter, vec![0x58, 4]].concat()),
         vec![5, 1],

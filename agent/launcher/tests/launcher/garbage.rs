@@ -190,7 +190,7 @@ fn oversized_or_truncated_packet_closes_connection() {
     }
     // A well-formed launch with half a million arguments.
     let launch = [field(1, b"crowd"), [0x1a, 0].repeat(500_000)].concat();
-    let message = [vec![0x08, 7], field(2, &launch)].concat();
+    let message = [vec![0x08, 7], field(14, &launch)].concat();
     for _ in 0..5 {
         let peer = raw_connection(socket);
         let memfd = sealed_memfd(c"crowd", &message).expect("memfd");
