@@ -95,8 +95,6 @@ pub(crate) struct Target {
     pub(crate) published: Vec<SocketAddr>,
     /// Path of the file with the user and the restrictions that the container was launched with.
     pub(crate) context_file: PathBuf,
-    /// Path of the same file if the previous release launched the container.
-    pub(crate) old_context_file: PathBuf,
 }
 
 impl Target {
@@ -119,7 +117,6 @@ impl Target {
             has_image: container.is_some_and(|container| container.has_image()),
             published: shared.networks.attachment(id).map(published_addresses).unwrap_or_default(),
             context_file: shared.context_path(id),
-            old_context_file: shared.old_context_dir().join(id.as_str()),
         }
     }
 }

@@ -160,12 +160,7 @@ fn find_all(
             .map_err(|source| StartError::Inspect { container: id.to_owned(), source })
     });
     let recovered = recovered.collect::<Result<_, _>>()?;
-    for dir in [
-        shared.exit_dir(),
-        shared.context_dir(),
-        shared.old_context_dir(),
-        shared.pods.directory.clone(),
-    ] {
+    for dir in [shared.exit_dir(), shared.context_dir(), shared.pods.directory.clone()] {
         remove_stale_files(&dir, &ids);
     }
     Ok(recovered)

@@ -53,9 +53,6 @@ const EXITS: &str = "exits";
 /// change them, and confinement already hides [`SANDBOXES`]; any other place would cost each launch another mount.
 const CONTEXTS: &str = ".contexts";
 
-/// Subdirectory of the runtime directory in which the previous release wrote the files of [`CONTEXTS`].
-const OLD_CONTEXTS: &str = "contexts";
-
 /// Maximum number of threads that remove cgroups at the same time. More would not be faster, because the kernel removes
 /// cgroups under one lock.
 const DESTROYS_AT_ONCE: usize = 4;
@@ -250,10 +247,6 @@ impl Shared {
 
     pub(crate) fn context_dir(&self) -> PathBuf {
         self.config.work_dir.join(SANDBOXES).join(CONTEXTS)
-    }
-
-    pub(crate) fn old_context_dir(&self) -> PathBuf {
-        self.config.runtime_dir.join(OLD_CONTEXTS)
     }
 
     pub(crate) fn context_path(&self, container: &ContainerId) -> PathBuf {

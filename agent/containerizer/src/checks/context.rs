@@ -26,8 +26,7 @@ const ENVIRONMENT_MAX: u64 = 1024 * 1024;
 
 /// Returns the user and the restrictions that the container was launched with.
 pub(super) fn run_as(target: &Target) -> io::Result<RunAs> {
-    let context = read_context_file(&target.context_file)
-        .or_else(|error| read_context_file(&target.old_context_file).map_err(|_| error));
+    let context = read_context_file(&target.context_file);
     context.map(RunAs::Context).map_err(|error| {
         io::Error::other(format!(
             "could not read the task's user and restrictions from {}: {error}; launch the task \

@@ -50,7 +50,6 @@ fn target_of(task: &TestProcess) -> Target {
         has_image: false,
         published: Vec::new(),
         context_file: "/no/such/file".into(),
-        old_context_file: "/no/such/file".into(),
     }
 }
 

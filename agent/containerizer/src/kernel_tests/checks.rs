@@ -225,24 +225,6 @@ async fn context_file_is_outside_the_runtime_directory_and_hidden_from_tasks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn check_uses_context_file_of_the_previous_release() {
-    let mut f = Fixture::new().await;
-    f.containers.launch(with_command_check(spec("c1", "exec sleep 1000")));
-    f.expect_started().await;
-    let old_contexts_dir = f.temp_dir.path().join("run/contexts");
-    fs::rename(f.temp_dir.path().join("work/slaves/.contexts"), &old_contexts_dir).expect("rename");
-    f.kill_launcher().await;
-    assert_eq!(f.check("c1", "true").await, CheckOutcome::Exited(0));
-    f.containers.destroy(&"c1".into());
-    f.expect_exited().await;
-    f.expect_destroyed("c1").await;
-    let (f, _) = f.restart(Vec::new()).await;
-    assert!(!old_contexts_dir.join("c1").exists());
-    f.finish().await;
-}
-
-/// A task that an older agent launched has no context file.
-#[tokio::test(flavor = "multi_thread")]
 async fn check_without_context_file_runs_only_until_the_launcher_is_killed() {
     let mut f = Fixture::new().await;
     f.containers.launch(spec("c1", "exec sleep 1000"));

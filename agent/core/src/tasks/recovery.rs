@@ -26,19 +26,17 @@ use crate::containers::{ContainerOwner, Process};
 use crate::core::Core;
 use crate::effect::Change;
 use crate::identity::Startup;
-use crate::updates::{UpdateOwner, UpdateRecords, limit_nesting};
+use crate::updates::{UpdateOwner, UpdateRecords};
 
 impl Core {
     pub(crate) fn recover_task(
         &mut self,
         now: Now,
-        mut record: TaskRecord,
+        record: TaskRecord,
         updates: &mut UpdateRecords,
         startup: Startup,
         observed: &BTreeMap<ContainerId, ObservedState>,
     ) {
-        // Earlier releases did not limit the nesting of container ids in statuses, so apply the limit now.
-        record.updates.iter_mut().chain(&mut record.latest).for_each(limit_nesting);
         let task = Task::from_record(now, &record, &self.containers);
         let framework = record.framework_info.unwrap_or_default();
         let (Some(framework_id), Some(task)) = (&framework.id, task) else {

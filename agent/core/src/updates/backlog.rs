@@ -17,7 +17,6 @@ use mezzo_types::deliberate_bug::{Bug, is_on};
 use mezzo_types::{FrameworkId, Now, Position, TaskId, Uuid16, is_terminal};
 use prost::Message;
 
-use super::limit_nesting;
 use crate::admission::AdmissionError;
 use crate::effect::Change;
 use crate::input::LinkId;
@@ -338,8 +337,7 @@ impl UpdateRecords {
     pub(crate) fn new(records: Vec<UpdateRecord>) -> Self {
         let mut by_task: BTreeMap<TaskKey, BTreeMap<_, _>> = BTreeMap::new();
         for UpdateRecord { framework_id, number, status } in records {
-            let mut status = status.unwrap_or_default();
-            limit_nesting(&mut status);
+            let status = status.unwrap_or_default();
             let key = (framework_id.into(), TaskId::from(&status.task_id));
             by_task.entry(key).or_default().insert(number, status);
         }

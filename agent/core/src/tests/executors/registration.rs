@@ -96,22 +96,6 @@ fn replaces_deeply_nested_container_id() {
     assert_eq!(register.tasks[0].latest.as_ref().map(parent_count), Some(0));
 }
 
-#[test]
-fn cuts_deeply_nested_container_id_from_earlier_release() {
-    let (mut world, container) = World::with_executor();
-    world.update("t", TaskState::TaskFinished, 1);
-    for record in world.records.tasks.values_mut() {
-        for status in record.updates.iter_mut().chain(&mut record.latest) {
-            status.container_status = container_status(&container, 59);
-        }
-    }
-    world.restart(config(), &[]);
-    let register = world.accepted_registration();
-    assert_eq!(register.tasks[0].latest.as_ref().map(parent_count), Some(8));
-    let update = world.effects.iter().find_map(super::super::sent_update).unwrap();
-    assert_eq!(update.status.as_ref().map(parent_count), Some(8));
-}
-
 /// Launches 300 tasks, split between two frameworks, and adds the resource `padding` to each task. If `padding` takes
 /// 250 KB, the tasks take 75 MB, which exceeds the master's message limit.
 fn launch_padded(world: &mut World, padding: &v1::Resource) {
