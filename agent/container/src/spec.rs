@@ -45,8 +45,8 @@ pub enum Workload {
 }
 
 impl ContainerSpec {
-    /// Returns the role that the resources are allocated to. Masters of earlier releases send no role for executors; the
-    /// framework's first role is used then.
+    /// Returns the role that the resources are allocated to. Falls back on the framework's first
+    /// role if the resources name none.
     pub fn role(&self) -> String {
         let allocated = self.resources.allocation_roles();
         #[expect(

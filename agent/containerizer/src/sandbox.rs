@@ -182,7 +182,8 @@ impl Sandbox {
         let runs = path.parent().unwrap_or(work_dir);
         create_traversable(runs)
             .map_err(|source| SandboxError::Create { path: runs.to_owned(), source })?;
-        // Earlier releases applied the inherited umask. Only `runs` and the top directory can be closed on purpose.
+        // A crash between creating a directory and setting its mode leaves the umask in effect. Only
+        // `runs` and the top directory can be closed on purpose.
         let top = work_dir.join(SANDBOXES);
         for parent in runs.ancestors().skip(1).take_while(|parent| *parent != top.as_path()) {
             make_traversable(parent)

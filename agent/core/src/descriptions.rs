@@ -196,9 +196,8 @@ impl Descriptions {
     }
 
     /// Like [`Self::store_framework`], for a `TaskInfo`. If the task has just been queued for its executor
-    /// (`newly_queued`), the full `TaskInfo` stays in the task's record, whatever its size. This keeps a downgrade
-    /// safe: an older release reads only the task's record, and would send a summary found there to the executor as if
-    /// it were the real task.
+    /// (`newly_queued`), the full `TaskInfo` stays in the task's record, whatever its size. If the separate
+    /// record were damaged, the executor would otherwise get a summary instead of the real task.
     pub(crate) fn store_task(
         &mut self,
         key: &TaskKey,

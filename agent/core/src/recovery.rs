@@ -128,7 +128,7 @@ impl Core {
     }
 
     /// Deletes the update and description records of tasks, executors and frameworks that no longer exist. Such records
-    /// remain if their owner was dropped during this recovery, or by an older release that does not know these records.
+    /// remain if their owner was dropped during this recovery.
     fn delete_unused_records(&mut self, updates: UpdateRecords) {
         let mut deletions = updates.into_deletions();
         deletions.extend(self.descriptions.remove_unused(|key| match key {

@@ -111,7 +111,8 @@ impl Core {
         if self.shutdown.is_none() || !follows_conditions(framework) {
             return Ok(());
         }
-        // An older master keeps offering this agent, so the framework must back off as after a failure.
+        // A master that gets no announcement keeps offering this agent, so the framework must back
+        // off as after a failure.
         let reason = match self.link.takes_shutdowns() {
             true => Reason::AgentDraining,
             false => Reason::ContainerLaunchFailed,

@@ -68,7 +68,7 @@ pub const EXIT_RECORD_SIZE: usize = size_of::<u64>();
 /// Offset of two `u64` counters in the exit file: the bytes of stdout and of stderr that init could not write.
 pub const DROPPED_OFFSET: usize = 2 * EXIT_RECORD_SIZE;
 
-/// Size of the exit file. The file of an older agent ends at `DROPPED_OFFSET`, so the kernel discards the counters.
+/// Size of the exit file.
 pub const EXIT_FILE_SIZE: usize = DROPPED_OFFSET + size_of::<[u64; 2]>();
 
 /// Descriptor number of the pipe on which init reports the outcome of the launch.

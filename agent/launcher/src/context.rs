@@ -16,8 +16,6 @@ use crate::wire::EnterCall;
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct CommandContext {
     /// User id as the host sees it, even if the container has a user namespace. The same holds for `gid` and `groups`.
-    /// Storing the ids that the container sees would be unsafe after a downgrade: an older launcher ignores
-    /// `user_namespace`, so it would take the container's uid 0 for the host's root.
     #[prost(uint32, tag = "1")]
     pub uid: u32,
     #[prost(uint32, tag = "2")]

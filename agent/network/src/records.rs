@@ -18,7 +18,7 @@ pub const FAMILY: &str = "networks";
 #[serde(default)]
 pub(crate) struct Record {
     pub lease: Option<Lease>,
-    /// In `lease`, an older agent would take it for a lease of the bridge network.
+    /// Stored apart from `lease`, which belongs to the bridge network.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cluster_lease: Option<Lease>,
     pub cni: Vec<cni::Endpoint>,

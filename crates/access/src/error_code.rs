@@ -2,7 +2,7 @@
 
 use http::HeaderMap;
 
-/// The cause of an error, as a header or as gRPC metadata. Older servers send no code.
+/// The cause of an error, as a header or as gRPC metadata. Not every error has a code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ErrorCode {

@@ -37,7 +37,7 @@ pub struct Term {
 }
 
 impl Term {
-    /// Reads the term from the headers of a leader's response. Returns `None` for Mesos and for older masters.
+    /// Reads the term from the headers of a leader's response. Returns `None` for Mesos.
     pub fn from_headers(headers: &HeaderMap) -> Option<Self> {
         let term = headers.get(TERM_HEADER)?.to_str().ok()?;
         Some(Term { poll_uri: format!("{NEXT_LEADER_PATH}?after={term}").parse().ok()? })

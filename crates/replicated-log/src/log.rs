@@ -95,8 +95,7 @@ impl Log {
     /// The log's records are unreadable or inconsistent.
     pub fn node_id(store: &Store) -> Result<Option<u64>, StartError> {
         let Some(state) = records::load_state(store)? else { return Ok(None) };
-        // Releases that supported only single-node groups did not store the node id. In such a log, the only voter is
-        // this node, so use the voter's id.
+        // The record of the node id is optional in a single-node log, whose only voter is this node.
         Ok(state.node.or(state.conf_state.voters.first().copied()))
     }
 

@@ -462,7 +462,7 @@ fn check_node(state: &records::StateRecords, config: &Config) -> Result<(), Star
     }
     match state.node {
         Some(found) if found == node_id => Ok(()),
-        // Single-node logs of old releases do not store the node id, so compare with the only voter.
+        // A single-node log may lack the node id, so compare with the only voter.
         None if *voters == [node_id] && state.conf_state.learners.is_empty() => Ok(()),
         Some(found) if config.founders != [node_id] => {
             Err(StartError::OtherNode { found, node_id })

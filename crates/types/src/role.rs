@@ -47,8 +47,8 @@ pub fn validate_role(role: &str) -> Result<(), RoleError> {
     validate_role_syntax(role)
 }
 
-/// Validates a role without the size limits. Earlier releases persisted reservations and volumes
-/// with roles of any length.
+/// Validates a role without the size limits. Stored resources must stay readable, whatever the
+/// length of their roles.
 pub(crate) fn validate_role_syntax(role: &str) -> Result<(), RoleError> {
     let owned_role = || role.to_owned();
     if role == UNRESERVED_ROLE {

@@ -12,7 +12,7 @@ use crate::registry_host::normalize_registry_host;
 pub const SECRET_BYTES_MAX: usize = 128 << 10;
 /// Maximum length of a name, without its version.
 const NAME_BYTES_MAX: usize = 255;
-/// Start of the names `service://SERVICE/ENDPOINT`. Earlier versions refuse these names, so no user's secret has such a name.
+/// Start of the names `service://SERVICE/ENDPOINT`. No user's secret has such a name.
 pub const SERVICE_SCHEME: &str = "service://";
 
 /// `NAME` or `NAME@VERSION`.

@@ -15,9 +15,8 @@ use crate::master::Master;
 /// time in milliseconds ([`unix_millis`]), because the counter restarts from that time after a restore.
 const SKIPPED_MAX: u64 = 1 << 20;
 
-/// Threshold above which an id counter is considered corrupt. Earlier releases did not check the number in an agent's
-/// id, so a forged id could advance the counter almost to `u64::MAX`. A corrupt counter is reset to a value derived
-/// from the clock.
+/// Threshold above which an id counter is considered corrupt. Such a counter could overflow, so it
+/// is reset to a value derived from the clock.
 const CORRUPT_COUNTER_THRESHOLD: u64 = 1 << 62;
 
 /// The cluster's id, and the counters from which new ids are numbered.

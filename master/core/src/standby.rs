@@ -164,8 +164,7 @@ impl Standby {
     fn put_framework(&mut self, now: Now, id: &FrameworkId, record: &FrameworkRecord) {
         let Some(mut info) = record.info.clone() else { return };
         if !record.principal.is_empty() {
-            // Prefer the authenticated principal. In records of earlier releases, `info` has only the principal that
-            // the framework claimed.
+            // Prefer the authenticated principal. It may differ from the claim in `info`.
             info.principal = Some(record.principal.clone());
         }
         let principal = Principal::non_empty(&record.principal);
@@ -196,7 +195,7 @@ impl Standby {
     }
 
     /// Adds the most recently removed frameworks to the API view, so that it can list their tasks. Skips records without
-    /// a user, such as those of earlier releases, because the ACLs cannot be applied to them.
+    /// a user, because the ACLs cannot be applied to them.
     fn view_completed_frameworks(&mut self, registry: &Registry) {
         let mut completed: Vec<_> = registry
             .frameworks
@@ -249,8 +248,7 @@ impl Standby {
             return;
         }
         let unreachable = record.state() == agent_record::State::Unreachable;
-        // For an unreachable agent, keep only the id, hostname and port. Records written by earlier releases still
-        // contain the full `AgentInfo`.
+        // For an unreachable agent, keep only the id, hostname and port.
         let info = if unreachable { identifying_info(&info) } else { info };
         let configured = Resources::from_proto(&info.resources).unwrap_or_default();
         let total =

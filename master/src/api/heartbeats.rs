@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn older_agent_gets_no_heartbeats_and_is_never_overdue() {
+    async fn agent_that_answers_no_heartbeats_gets_none_and_is_never_overdue() {
         let (mut timer, mut monitor) = Pace::new().link();
         let mut registered = Registered::default();
         timer.start(&mut registered);

@@ -1,8 +1,8 @@
 //! Summaries: shortened copies of a large `TaskInfo`, `ExecutorInfo` or `FrameworkInfo`.
 //!
 //! The checkpoint record of a task or executor holds the summary, and a separate record holds the full message. The
-//! agent falls back on the summary if the separate record is damaged, or after a downgrade to a release that does not
-//! read such records. A summary is enough to keep a task running, check it, kill it and report its end.
+//! agent falls back on the summary if the separate record is damaged.
+//! A summary is enough to keep a task running, check it, kill it and report its end.
 
 use mezzo_proto::v1;
 use mezzo_types::Resources;

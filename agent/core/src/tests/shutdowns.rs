@@ -102,7 +102,7 @@ fn announces_shutdown_that_begins_during_registration() {
 }
 
 #[test]
-fn older_master_gets_no_announcement_and_launches_back_off() {
+fn master_without_heartbeats_gets_no_announcement_and_launches_back_off() {
     let mut world = World::registered();
     world.handle(Input::MachineShutdown);
     assert_eq!(world.transcript(), "");

@@ -2,8 +2,7 @@
 //!
 //! A task's first few updates and its terminal update are stored inside the task's record. Any further update gets a
 //! separate record. The task record is always rewritten as a whole, so storing all updates in it would make each update
-//! cost more than the previous one. Earlier releases read only the task record, and still find the terminal update
-//! there.
+//! cost more than the previous one.
 
 use std::collections::BTreeMap;
 

@@ -14,7 +14,7 @@ pub(crate) struct Lease {
     pub(super) subnets: Subnets,
     pub(super) number: u32,
     ports: Vec<PortMapping>,
-    /// The mappings that have a host address. In `ports`, an older agent would open them on all addresses.
+    /// The mappings that have a host address. Those in `ports` are open on all addresses.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     address_ports: Vec<PortMapping>,
     /// `None` on the bridge network.

@@ -20,8 +20,8 @@ use crate::server::token_keys::TOKEN_BYTES_MAX;
 /// Token lifetime. Callers use a token immediately, so the lifetime is this long only to allow for clock skew.
 const LIFETIME_SECS: u64 = 300;
 
-/// Required key length, equal to the HMAC digest length. The length is enforced because older masters send an empty
-/// key, with which anyone could sign valid tokens.
+/// Required key length, equal to the HMAC digest length. The length is enforced because anyone
+/// could sign valid tokens with an empty key.
 const KEY_BYTES: usize = 32;
 
 #[derive(Serialize, Deserialize)]
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn rejects_empty_key_from_older_master() {
+    fn rejects_empty_key() {
         assert_eq!(AgentKey::new("a", &[]), None);
     }
 }

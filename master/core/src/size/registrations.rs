@@ -33,7 +33,7 @@ pub(crate) const USED_RANGES_MAX: usize = 5000;
 const REPORTED_TASKS_BYTES_MAX: usize = 512 << 20;
 
 /// Maximum number of tasks and executors in one registration. An agent limits itself to 16,000. The master's limit is
-/// higher because agents of earlier releases had no limit of their own.
+/// higher, because a refused registration would cut off all tasks of the agent.
 const REPORTED_MAX: usize = 50_000;
 
 fn used_ranges(register: &Register, is_known: impl Fn(&str, &str) -> bool) -> usize {

@@ -101,8 +101,8 @@ fn check_roles(info: &v1::FrameworkInfo, existing: Option<&Framework>) -> Result
             info.roles.join(", ")
         ));
     }
-    // Validate only the roles that the framework does not have yet. Earlier releases allowed longer role names, and a
-    // framework with such a role must still be able to resubscribe.
+    // Validate only the roles that the framework does not have yet. A stored role may exceed the
+    // current limits, and its framework must still be able to resubscribe.
     let is_new = |role: &String| existing.is_none_or(|existing| !existing.roles().contains(role));
     for role in roles_of(info).into_iter().filter(is_new) {
         mezzo_types::validate_role(&role)

@@ -67,8 +67,7 @@ fn unacknowledged_updates_are_bounded_and_each_is_written_once() {
 
     world.executor_call(None, update_call(large_status(TaskState::TaskFinished, 21)));
     assert_eq!(executor_lines(&mut world), ["event 1 ACKNOWLEDGED t 21", "answer 9 Accepted"]);
-    // The terminal update must be inside the task record, because earlier releases read only that record after a
-    // downgrade.
+    // The terminal update must be inside the task record.
     let record = &world.records.tasks[&("f".to_owned(), "t".to_owned())];
     assert_eq!(record.updates.len(), 1);
     assert_eq!(record.updates[0].state(), TaskState::TaskFinished);

@@ -107,8 +107,7 @@ fn recovers_inline_description_of_previous_release() {
 }
 
 /// A large `TaskInfo` is checkpointed in a separate record, and the task's own record holds only a summary of it. If
-/// the separate record is lost, the task keeps running with the summary. A downgrade has the same effect, because the
-/// previous release reads only the summary.
+/// the separate record is lost, the task keeps running with the summary.
 #[test]
 fn task_runs_on_with_summary_if_description_is_lost() {
     let (mut world, container) = start(&large_task(), large_framework());
@@ -125,7 +124,7 @@ fn task_runs_on_with_summary_if_description_is_lost() {
 
 #[test]
 fn recovery_deletes_stale_descriptions() {
-    // Simulate a downgrade during which another task reused the task id: the separate `TaskInfo` record of the first
+    // Simulate that another task has reused the task id: the separate `TaskInfo` record of the first
     // task remains, but the task record no longer refers to it.
     let (mut world, container) = start(&large_task(), framework(&[]));
     world.records.tasks.values_mut().for_each(|record| record.summarized = false);
