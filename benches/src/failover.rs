@@ -11,9 +11,9 @@ mod tenants;
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use mezzo_sdk::v1::WeightInfo;
-use mezzo_tests_harness::Masters;
+use mezzo_tests_harness::{Masters, Wait};
 use nix::sys::signal::Signal;
 
 use self::probe::{Probe, ROLE};
@@ -38,6 +38,8 @@ const QUICK: Size = Size { agents: 1_000, tasks_per_agent: 10, frameworks: 5, ki
 
 /// Timeout for an election, and for all agents to reregister.
 const TIMEOUT: Duration = Duration::from_secs(300);
+/// Resolution of the time until all agents are active.
+const RESOLUTION: Duration = Duration::from_millis(10);
 /// Timeout after which a call is retried, because it may have been redirected to a hung leader.
 const CALL_TIMEOUT: Duration = Duration::from_millis(300);
 
@@ -267,19 +269,14 @@ impl Fixture {
     }
 
     fn wait_for_leader_metric(&mut self, metric: &str, value: f64) -> Result<()> {
-        let deadline = Instant::now() + TIMEOUT;
-        while Instant::now() < deadline {
-            let reached = self.masters.wait("the leader's metric to reach its target", |masters| {
-                let is_leader =
-                    |index: &usize| masters.metric(*index, "master/elected") == Some(1.0);
-                let leader = (0..3).find(is_leader)?;
-                (masters.metric(leader, metric) == Some(value)).then_some(())
-            });
-            if reached.is_ok() {
-                return Ok(());
-            }
-        }
-        bail!("{metric} did not reach {value} within {} s", TIMEOUT.as_secs())
+        let wait = Wait { timeout: TIMEOUT, pause_max: RESOLUTION };
+        let is_leader = |index: &usize| self.masters.metric(*index, "master/elected") == Some(1.0);
+        wait.until(&format!("{metric} to reach {value}"), || {
+            let leader = (0..3).find(is_leader).context("no master leads")?;
+            let found = self.masters.metric(leader, metric);
+            ensure!(found == Some(value), "the last value was {found:?}");
+            Ok(())
+        })
     }
 
     /// Waits until the leader reports all tasks as running, and all masters have recovered the log.

@@ -20,9 +20,8 @@ mod slow_requests;
 mod traffic;
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
 
-use mezzo_tests_harness::{Cluster, Marathon, Options, Reply, http_request, scaled_timeout};
+use mezzo_tests_harness::{Cluster, Marathon, Options, Reply, eventually, http_request};
 use serde_json::{Value, json};
 
 use crate::images::succeeded;
@@ -138,15 +137,11 @@ fn text(string: &Value) -> &str {
     string.as_str().expect("the value should be a string")
 }
 
-/// Calls `poll` until it returns a value.
+/// Like [`eventually`], but panics on a timeout.
 #[track_caller]
-pub(crate) fn wait<T>(description: &str, mut poll: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + scaled_timeout(60);
-    loop {
-        if let Some(value) = poll() {
-            return value;
-        }
-        assert!(Instant::now() < deadline, "timed out waiting for {description}");
-        std::thread::sleep(Duration::from_millis(50));
+pub(crate) fn wait<T>(description: &str, poll: impl FnMut() -> Option<T>) -> T {
+    match eventually(description, poll) {
+        Ok(value) => value,
+        Err(error) => panic!("{error}"),
     }
 }

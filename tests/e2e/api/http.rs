@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use mezzo_proto::v1;
 use mezzo_proto::v1::scheduler::{Call, Event, call};
-use mezzo_tests_harness::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Options, assert_becomes};
 use prost::Message;
 
 pub(crate) struct HttpResponse {
@@ -311,9 +311,7 @@ fn rate_limit_delays_calls_and_rejects_them_beyond_capacity() {
     std::thread::scope(|scope| {
         let second = scope.spawn(|| post(&cluster).code);
         let name = "frameworks/slow/messages_received";
-        while cluster.master_metric(name).expect("the metric should exist") < 2.0 {
-            std::thread::yield_now();
-        }
+        assert_becomes(name, Some(2.0), || cluster.master_metric(name).ok());
         let third = post(&cluster);
         assert_eq!(third.code, 503);
         let message = third.body();

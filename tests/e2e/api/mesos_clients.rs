@@ -1,6 +1,6 @@
 //! Details that clients of Mesos depend on. Each was found by comparing with a real Mesos.
 
-use mezzo_tests_harness::{Cluster, Daemon, Options};
+use mezzo_tests_harness::{Cluster, Daemon, Options, assert_becomes};
 use serde_json::{Value, json};
 
 use crate::api::http::{HttpResponse, JSON, PROTOBUF, SCHEDULER, request, request_to};
@@ -146,11 +146,9 @@ fn legacy_client_sees_same_responses_as_from_mesos() {
     let framework =
         client.framework["value"].as_str().expect("the id should be a string").to_owned();
     client.call("TEARDOWN", "teardown", &json!({}));
-    while request_json(master, "GET", "/frameworks")["completed_frameworks"][0]["id"]
-        != framework.as_str()
-    {
-        std::thread::yield_now();
-    }
+    assert_becomes("the completed framework", framework.as_str(), || {
+        request_json(master, "GET", "/frameworks")["completed_frameworks"][0]["id"].clone()
+    });
     let calls = cluster.master_metric(&format!("master/frameworks/old/{framework}/calls"));
     assert!(
         calls.is_ok_and(|calls| calls > 0.0),

@@ -10,11 +10,12 @@ mod vanished;
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use anyhow::ensure;
 use mezzo_sdk::Task;
 use mezzo_sdk::v1::TaskState;
-use mezzo_tests_harness::{Cluster, Daemon};
+use mezzo_tests_harness::{Cluster, Daemon, eventually, retry};
 
 use crate::framework::Probe;
 
@@ -56,15 +57,11 @@ struct Baseline {
 impl Baseline {
     fn of(cluster: &Cluster) -> Baseline {
         // The agent sets up eBPF accounting in the background, so wait for that.
-        let deadline = Instant::now() + TIMEOUT;
-        while cluster.count_log_lines(Daemon::Agent, "eBPF accounting is ready") == 0 {
-            assert!(
-                Instant::now() < deadline,
-                "timed out waiting for eBPF accounting to be ready: {}",
-                cluster.logs()
-            );
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        eventually("eBPF accounting", || {
+            (cluster.count_log_lines(Daemon::Agent, "eBPF accounting is ready") > 0).then_some(())
+        })
+        .unwrap_or_else(|error| panic!("{error}: {}", cluster.logs()));
+
         let daemons = [("master", cluster.master_pid()), ("agent", cluster.agent_pid())];
         let running = daemons.into_iter().filter_map(|(name, pid)| Some((name, pid?)));
         Baseline { daemons: running.map(|(name, pid)| (name, pid, usage(pid))).collect() }
@@ -85,19 +82,19 @@ impl Baseline {
 
     /// Waits until each daemon has at most `spare` more open files than at the baseline.
     fn await_files(&self, spare: usize) {
-        let deadline = Instant::now() + TIMEOUT;
         for (name, pid, before) in &self.daemons {
-            while usage(*pid).files > before.files + spare {
-                let open_files = usage(*pid).files;
-                assert!(
-                    Instant::now() < deadline,
-                    "the {name} still has {open_files} open files; it had {} before the test",
-                    before.files
-                );
-                std::thread::sleep(Duration::from_millis(20));
-            }
+            await_files_at_most(name, *pid, before.files + spare);
         }
     }
+}
+
+fn await_files_at_most(name: &str, pid: i32, limit: usize) {
+    retry(&format!("the {name} to have at most {limit} open files"), || {
+        let files = usage(pid).files;
+        ensure!(files <= limit, "the {name} has {files} open files");
+        Ok(())
+    })
+    .expect("the files should be closed");
 }
 
 /// Checks that the cluster still runs tasks.

@@ -2,9 +2,8 @@
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Output, Stdio};
-use std::time::Instant;
 
-use mezzo_tests_harness::{end_of, first_line, output, scaled_timeout};
+use mezzo_tests_harness::{end_of, eventually, first_line, output};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -114,10 +113,8 @@ fn dev_recovers_tasks_after_forced_exit() {
     let (mut dev, address) = start();
     // The restarted `mezzo dev` may report that it is ready before its agent has re-registered. So poll until the
     // master lists the task again.
-    let deadline = Instant::now() + scaled_timeout(60);
-    while !run(&address, &["ps"]).contains("stubborn") {
-        assert!(Instant::now() < deadline, "timed out waiting for the task");
-    }
+    eventually("the task", || run(&address, &["ps"]).contains("stubborn").then_some(()))
+        .expect("the master should list the task");
     // A closed stderr must not stop `mezzo dev`.
     drop(dev.stderr.take());
     run(&address, &["kill", "--grace=1ms", "stubborn"]);

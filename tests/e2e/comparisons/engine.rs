@@ -3,10 +3,9 @@
 use std::cell::Cell;
 use std::fmt::Debug;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
 use mezzo_tests_harness::{
-    Cluster, Options, Podman, bash_with_downloads, output, output_of, reserve_port, scaled_timeout,
+    Cluster, Options, Podman, bash_with_downloads, eventually, output, output_of, reserve_port,
 };
 
 use crate::images::succeeded;
@@ -87,14 +86,8 @@ impl Engine<'_> {
 
     /// Repeats a request until the server answers it.
     pub(super) fn wait<T>(&self, request: impl Fn() -> Option<T>) -> T {
-        let deadline = Instant::now() + scaled_timeout(120);
-        loop {
-            if let Some(answer) = request() {
-                return answer;
-            }
-            assert!(Instant::now() < deadline, "the server of {} does not answer", self.image);
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        eventually(&format!("the server of {}", self.image), request)
+            .expect("the server should answer")
     }
 
     /// Stops a container, which must exit with code 0. Returns how often its output contains each of `messages`.

@@ -1,6 +1,7 @@
 //! The context, the errors and the end of executed commands.
 
 use std::io::Seek;
+use std::time::Duration;
 
 use mezzo_tests_harness::{Cluster, Options, Registry, first_line};
 
@@ -55,10 +56,11 @@ fn killed_client_leaves_no_process_even_if_its_input_is_unread() {
         stdin,
     );
     first_line(&mut client).expect("the command should start");
-    let mut sent = 0;
     wait("the input to stall", || {
-        let before = std::mem::replace(&mut sent, input.stream_position().ok()?);
-        (sent == before && sent > 0).then_some(())
+        let before = input.stream_position().ok()?;
+        // No event announces a stall.
+        std::thread::sleep(Duration::from_millis(50));
+        (before > 0 && input.stream_position().ok()? == before).then_some(())
     });
     client.kill().and_then(|()| client.wait()).expect("the client should end");
     wait("the commands to end", || {

@@ -4,13 +4,10 @@ use std::fs::File;
 use std::io::{Read, Seek};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use mezzo_tests_harness::eventually;
 use tempfile::TempDir;
-
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
-const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A container that runs systemd. Dropping it stops the container.
 pub struct Machine {
@@ -96,28 +93,35 @@ impl Machine {
 
     /// Calls `poll` until it returns a value. Fails on timeout or if the machine exits.
     pub fn wait<T>(&mut self, description: &str, poll: impl Fn(&Self) -> Option<T>) -> Result<T> {
-        let deadline = Instant::now() + TIMEOUT;
-        while Instant::now() < deadline {
-            if let Some(value) = poll(self) {
-                return Ok(value);
-            }
-            if let Some(status) = self.unshare.try_wait().context("cannot wait for the machine")? {
-                let mut stderr = String::new();
-                self.stderr_file
-                    .rewind()
-                    .context("cannot rewind the file with the test machine's stderr")?;
-                self.stderr_file
-                    .read_to_string(&mut stderr)
-                    .context("cannot read the test machine's stderr")?;
-                bail!("the test machine exited with {status}: {stderr}");
-            }
-            std::thread::sleep(POLL_INTERVAL);
-        }
+        let outcome = eventually(description, || match poll(self) {
+            Some(value) => Some(Ok(value)),
+            None => self.check_running().err().map(Err),
+        });
+        let timeout = match outcome {
+            Ok(outcome) => return outcome,
+            Err(timeout) => timeout,
+        };
+
         let journal = match self.init {
             0 => String::new(),
             _ => text(&self.run(&["journalctl", "--no-pager", "--lines=60"])?.stdout),
         };
-        bail!("waited {} s for {description}: {journal}", TIMEOUT.as_secs())
+        bail!("{timeout}: {journal}")
+    }
+
+    fn check_running(&mut self) -> Result<()> {
+        let Some(status) = self.unshare.try_wait().context("cannot wait for the machine")? else {
+            return Ok(());
+        };
+
+        let mut stderr = String::new();
+        self.stderr_file
+            .rewind()
+            .context("cannot rewind the file with the test machine's stderr")?;
+        self.stderr_file
+            .read_to_string(&mut stderr)
+            .context("cannot read the test machine's stderr")?;
+        bail!("the test machine exited with {status}: {stderr}")
     }
 
     /// Connects two machines with a cable. This machine gets the address 10.79.0.1, and `other` gets 10.79.0.2.
@@ -167,12 +171,11 @@ impl Drop for Machine {
             let (mountpoint, kind) = (fields.next()?, fields.next()?);
             kind.starts_with("cgroup").then(|| Path::new(mountpoint).join(&self.cgroup))
         });
-        let deadline = Instant::now() + TIMEOUT;
         for group in groups {
             // A cgroup is busy until its last process has exited.
-            while group.is_dir() && !remove_cgroup(&group) && Instant::now() < deadline {
-                std::thread::sleep(POLL_INTERVAL);
-            }
+            let _ = eventually("the removal of a cgroup", || {
+                (!group.is_dir() || remove_cgroup(&group)).then_some(())
+            });
         }
     }
 }

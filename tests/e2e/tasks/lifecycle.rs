@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use mezzo_sdk::is_terminal;
 use mezzo_sdk::v1::TaskState;
 use mezzo_sdk::v1::task_status::{Reason, Source};
-use mezzo_tests_harness::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Options, assert_becomes};
 
 use crate::framework::{Probe, task};
 
@@ -149,14 +149,9 @@ async fn killed_task_gets_sigterm_and_ends_promptly() {
     }
     // Wait until each shell has installed its trap.
     for id in ["handles", "ignores"] {
-        let has_trap = || cluster.mezzo(&["logs", id]).is_ok_and(|output| output.stdout == b"up\n");
-        let deadline = Instant::now() + Duration::from_secs(30);
-        while !has_trap() {
-            assert!(
-                Instant::now() < deadline,
-                "task {id} did not install its signal handler in time"
-            );
-        }
+        assert_becomes(&format!("the output of {id}"), Some(b"up\n".to_vec()), || {
+            cluster.mezzo(&["logs", id]).ok().map(|output| output.stdout)
+        });
     }
     let kill_time = Instant::now();
     for id in ["default", "handles", "ignores"] {

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tempfile::TempDir;
@@ -15,9 +15,9 @@ use tempfile::TempDir;
 use crate::leftovers::Leftovers;
 use crate::processes::Daemon;
 use crate::timeouts::{end_of, first_line, output, scaled_timeout};
+use crate::wait::{eventually, retry};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
-const TIMEOUT_S: u64 = 60;
+const READ_TIMEOUT_S: u64 = 60;
 
 /// Shell script that bind-mounts `$1` over the kernel's boot id, then executes the remaining arguments.
 const OVERRIDE_BOOT_ID: &str =
@@ -277,41 +277,27 @@ impl Cluster {
 
     /// Waits for the agent to exit on its own.
     pub fn wait_for_agent_exit(&mut self) -> Result<std::process::ExitStatus> {
-        let mut agent = self.agent.take().context("the agent is not running")?;
-        let deadline = Instant::now() + scaled_timeout(TIMEOUT_S);
-        while Instant::now() < deadline {
-            if let Some(status) = agent.try_wait().context("cannot get the agent's exit status")? {
-                return Ok(status);
-            }
-            std::thread::sleep(POLL_INTERVAL);
-        }
-        self.agent = Some(agent);
-        bail!(
-            "waited {} s for the agent to end: {}",
-            scaled_timeout(TIMEOUT_S).as_secs(),
-            self.logs()
-        )
+        let agent = self.agent.as_mut().context("the agent is not running")?;
+        let exit = eventually("the agent to end", || agent.try_wait().transpose());
+        let status = exit.map_err(|error| self.with_logs(&error))?;
+        self.agent = None;
+        status.context("cannot get the agent's exit status")
     }
 
     /// Kills everything that a reboot would end: the agent, its tasks and its launcher.
     pub fn kill_host(&mut self) -> Result<()> {
         self.kill_agent()?;
-        let deadline = Instant::now() + scaled_timeout(TIMEOUT_S);
-        while Instant::now() < deadline {
-            let remaining = self.leftovers.processes();
-            let master = self.master.as_ref().and_then(|child| i32::try_from(child.id()).ok());
-            let remaining: Vec<i32> =
-                remaining.into_iter().filter(|pid| Some(*pid) != master).collect();
-            if remaining.is_empty() {
-                return Ok(());
-            }
-            for pid in remaining {
+        let master = self.master.as_ref().and_then(|child| i32::try_from(child.id()).ok());
+        retry("the agent's processes to end", || {
+            let mut remaining = self.leftovers.processes();
+            remaining.retain(|pid| Some(*pid) != master);
+            for pid in &remaining {
                 // Ignore errors: killing an earlier process in the list may have ended this process too.
-                let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
+                let _ = kill(Pid::from_raw(*pid), Signal::SIGKILL);
             }
-            std::thread::sleep(POLL_INTERVAL);
-        }
-        bail!("cannot kill these processes of the agent: {:?}", self.leftovers.processes())
+            ensure!(remaining.is_empty(), "these processes remain: {remaining:?}");
+            Ok(())
+        })
     }
 
     /// Returns the value of the master's metric `name`.
@@ -355,22 +341,25 @@ impl Cluster {
         description: &str,
         poll: impl Fn(&Cluster) -> Option<T>,
     ) -> Result<T> {
-        let deadline = Instant::now() + scaled_timeout(TIMEOUT_S);
-        while Instant::now() < deadline {
-            if let Some(value) = poll(self) {
-                return Ok(value);
+        let outcome = eventually(description, || match poll(self) {
+            Some(value) => Some(Ok(value)),
+            None => self.check_daemons().err().map(Err),
+        });
+        outcome.and_then(|outcome| outcome).map_err(|error| self.with_logs(&error))
+    }
+
+    /// Fails if the master or the agent has exited.
+    fn check_daemons(&mut self) -> Result<()> {
+        for daemon in [&mut self.master, &mut self.agent].into_iter().flatten() {
+            if let Some(status) = daemon.try_wait().context("cannot wait for a daemon")? {
+                bail!("a daemon ended with {status}");
             }
-            let mut exit_status = None;
-            for daemon in [&mut self.master, &mut self.agent].into_iter().flatten() {
-                exit_status =
-                    exit_status.or(daemon.try_wait().context("cannot wait for a daemon")?);
-            }
-            if let Some(status) = exit_status {
-                bail!("a daemon ended with {status}: {}", self.logs());
-            }
-            std::thread::sleep(POLL_INTERVAL);
         }
-        bail!("waited {} s for {description}: {}", scaled_timeout(TIMEOUT_S).as_secs(), self.logs())
+        Ok(())
+    }
+
+    fn with_logs(&self, error: &anyhow::Error) -> anyhow::Error {
+        anyhow!("{error:#}: {}", self.logs())
     }
 
     /// Returns the agent's root cgroup in each hierarchy.
@@ -526,7 +515,7 @@ pub fn binary(name: &str) -> Result<PathBuf> {
 /// Sends a GET request and returns the response body.
 pub fn http_get(address: &str, path: &str) -> Result<String> {
     let mut stream = TcpStream::connect(address)?;
-    stream.set_read_timeout(Some(scaled_timeout(TIMEOUT_S)))?;
+    stream.set_read_timeout(Some(scaled_timeout(READ_TIMEOUT_S)))?;
     write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n")?;
     let mut response = String::new();
     stream.read_to_string(&mut response)?;

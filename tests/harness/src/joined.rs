@@ -5,18 +5,15 @@ mod machine;
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 
 pub use self::machine::Machine;
 use crate::cluster::binary;
 use crate::network::Network;
-use crate::timeouts::scaled_timeout;
+use crate::wait::eventually;
 
 const MACHINES_MAX: usize = 10;
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
-const TIMEOUT_S: u64 = 120;
 
 /// A network of machines. The test owns the machines that it adds, and dropping a machine switches it off.
 pub struct JoinedCluster {
@@ -125,25 +122,4 @@ impl JoinedCluster {
         let token = rows.first().and_then(|row| row["token"].as_str());
         Ok(token.context("the command printed no token")?.to_owned())
     }
-}
-
-/// Repeats an action that an election can interrupt. Fails with the last error after two minutes.
-pub fn retry<T>(description: &str, mut action: impl FnMut() -> Result<T>) -> Result<T> {
-    let mut last_error = String::new();
-    let outcome = eventually(description, || {
-        action().map_err(|error| last_error = format!("{error:#}")).ok()
-    });
-    outcome.context(last_error)
-}
-
-/// Calls `poll` until it returns a value. Fails after two minutes.
-pub fn eventually<T>(description: &str, mut poll: impl FnMut() -> Option<T>) -> Result<T> {
-    let deadline = Instant::now() + scaled_timeout(TIMEOUT_S);
-    while Instant::now() < deadline {
-        if let Some(value) = poll() {
-            return Ok(value);
-        }
-        std::thread::sleep(POLL_INTERVAL);
-    }
-    bail!("waited {} s for {description}", scaled_timeout(TIMEOUT_S).as_secs())
 }

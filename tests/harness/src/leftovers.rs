@@ -2,15 +2,16 @@
 //! cluster, so nothing else on the machine is touched.
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use anyhow::ensure;
 use mezzo_agent_sys::BpfMap;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::timeouts::scaled_timeout;
+use crate::wait::Wait;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const TIMEOUT_S: u64 = 20;
 
 /// Finds and removes what one cluster leaves on the machine. Recognises the cluster by its directory, which appears in
@@ -67,18 +68,18 @@ impl Leftovers {
 
     /// Kills the cluster's processes and removes its cgroups and pinned eBPF objects.
     pub(crate) fn remove(&self) {
-        let deadline = Instant::now() + scaled_timeout(TIMEOUT_S);
-        loop {
+        let wait = Wait { timeout: scaled_timeout(TIMEOUT_S), ..Wait::default() };
+        // A process that survives must not prevent the rest of the cleanup.
+        let _ = wait.until("the cluster's processes to end", || {
             let remaining = self.processes();
-            if remaining.is_empty() || Instant::now() > deadline {
-                break;
-            }
-            for pid in remaining {
+            for pid in &remaining {
                 // The process may have exited in the meantime.
-                let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
+                let _ = kill(Pid::from_raw(*pid), Signal::SIGKILL);
             }
-            std::thread::sleep(POLL_INTERVAL);
-        }
+            ensure!(remaining.is_empty(), "these processes remain: {remaining:?}");
+            Ok(())
+        });
+
         for root in self.roots() {
             remove_group(&root);
         }
@@ -122,8 +123,10 @@ fn remove_group(group: &Path) {
     for entry in entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())) {
         remove_group(&entry.path());
     }
-    let deadline = Instant::now() + Duration::from_secs(2);
-    while std::fs::remove_dir(group).is_err() && group.is_dir() && Instant::now() < deadline {
-        std::thread::sleep(POLL_INTERVAL);
-    }
+
+    let wait = Wait { timeout: Duration::from_secs(2), ..Wait::default() };
+    let _ = wait.until("the removal of a cgroup", || {
+        ensure!(std::fs::remove_dir(group).is_ok() || !group.is_dir(), "the cgroup is busy");
+        Ok(())
+    });
 }

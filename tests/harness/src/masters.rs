@@ -4,19 +4,16 @@ use std::fs::File;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tempfile::TempDir;
 use tokio::net::TcpSocket;
 
 use crate::cluster::{binary, http_get};
-use crate::timeouts::{end_of, first_line, output, scaled_timeout};
-
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
-const TIMEOUT_S: u64 = 60;
+use crate::timeouts::{end_of, first_line, output};
+use crate::wait::eventually;
 
 /// Masters by index, each with a fixed address and directory. On drop, they are killed and their files removed.
 pub struct Masters {
@@ -187,14 +184,8 @@ impl Masters {
         description: &str,
         poll: impl Fn(&Masters) -> Option<T>,
     ) -> Result<T> {
-        let deadline = Instant::now() + scaled_timeout(TIMEOUT_S);
-        while Instant::now() < deadline {
-            if let Some(value) = poll(self) {
-                return Ok(value);
-            }
-            std::thread::sleep(POLL_INTERVAL);
-        }
-        bail!("waited {} s for {description}: {}", scaled_timeout(TIMEOUT_S).as_secs(), self.logs())
+        eventually(description, || poll(self))
+            .map_err(|error| anyhow!("{error:#}: {}", self.logs()))
     }
 
     /// Returns the last lines of each master's log.

@@ -6,7 +6,6 @@ use std::net::{Shutdown, TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::process::{Child, Command};
 use std::thread;
-use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use nix::sys::signal::{Signal, kill};
@@ -16,7 +15,8 @@ use tokio::net::TcpSocket;
 
 use crate::joined::Machine;
 use crate::masters::reserve_port;
-use crate::timeouts::{output, scaled_timeout};
+use crate::timeouts::output;
+use crate::wait::retry;
 
 const BUILD_SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/busybox_image.sh");
 
@@ -64,11 +64,8 @@ impl Registry {
             .stderr(log);
         let process = serve.spawn().context("cannot start docker-registry")?;
         let registry = Registry { directory, process, address, _reserved_port: port };
-        let deadline = Instant::now() + scaled_timeout(60);
-        while TcpStream::connect(&registry.address).is_err() {
-            ensure!(Instant::now() < deadline, "the registry does not listen: {}", registry.log());
-            thread::sleep(Duration::from_millis(10));
-        }
+        retry("the registry to listen", || Ok(TcpStream::connect(&registry.address)?))
+            .with_context(|| registry.log())?;
         Ok(registry)
     }
 

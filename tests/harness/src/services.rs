@@ -5,14 +5,15 @@ use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use crate::{Cluster, Mirror, Network, Options, binary, first_line, output, scaled_timeout};
+use crate::{Cluster, Mirror, Network, Options, Wait, binary, first_line, output, scaled_timeout};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Plans take seconds or minutes, and their servers need the processors.
+const PAUSE_MAX: Duration = Duration::from_millis(500);
 
 /// Settings of a [`ServiceCluster`].
 #[derive(Clone, Debug, Default)]
@@ -169,21 +170,25 @@ impl ServiceCluster {
 
     /// Waits up to ten minutes for a status that satisfies `condition`. Fails at once if a plan fails.
     pub fn wait_for(&self, name: &str, condition: impl Fn(&Value) -> bool) -> Result<Value> {
-        let (start, mut reported) = (Instant::now(), Value::Null);
-        loop {
-            let status = self.status(name)?;
-            if condition(&status) {
-                return Ok(status);
-            }
+        let start = Instant::now();
+        let mut reported = Value::Null;
+        let wait = Wait { timeout: scaled_timeout(600), pause_max: PAUSE_MAX };
+        let outcome = wait.until(&format!("the expected state of {name}"), || {
+            let status = match self.status(name) {
+                Ok(status) if !condition(&status) => status,
+                outcome => return Ok(outcome),
+            };
+
             if status["reasons"] != reported {
                 reported = status["reasons"].clone();
                 eprintln!("{name} after {} s: {reported}", start.elapsed().as_secs());
             }
-            if status["state"] == "failed" || start.elapsed() > scaled_timeout(600) {
-                bail!("{name} did not reach the expected state: {status}\n{}", self.logs());
+            if status["state"] == "failed" {
+                return Ok(Err(anyhow!("{name} has failed: {status}")));
             }
-            std::thread::sleep(POLL_INTERVAL);
-        }
+            bail!("the status is {status}")
+        });
+        outcome.and_then(|outcome| outcome).map_err(|error| anyhow!("{error:#}\n{}", self.logs()))
     }
 
     /// Waits until all plans have ended, and all nodes are ready or stopped on purpose.

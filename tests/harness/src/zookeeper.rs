@@ -6,14 +6,14 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tempfile::TempDir;
 
-use crate::scaled_timeout;
+use crate::wait::eventually;
 
 /// The server JAR of the Debian package.
 const JAR: &str = "/usr/share/java/zookeeper.jar";
@@ -26,9 +26,6 @@ const ELECTION_PORT: u16 = 3888;
 
 /// ZooKeeper's `tickTime`, the unit of its timeouts, in milliseconds.
 const TICK_MS: u32 = 250;
-
-/// Interval between readiness checks. ZooKeeper has no readiness notification.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Number of ensembles started by this process. Each gets its own IP addresses, which avoids races for free ports.
 static ENSEMBLES_STARTED: AtomicU8 = AtomicU8::new(0);
@@ -149,20 +146,18 @@ impl Ensemble {
     /// Waits until every running server accepts clients.
     ///
     /// # Errors
-    /// Fails if a server is not ready within a minute. The error includes the end of that server's log.
+    /// Fails if a server is not ready in time. The error includes the end of that server's log.
     pub fn wait_until_ready(&self) -> Result<()> {
-        let deadline = Instant::now() + scaled_timeout(60);
         for number in (0..self.servers.len()).filter(|n| self.servers[*n].running.is_some()) {
-            while self.mode(number).is_none() {
-                if Instant::now() > deadline {
-                    let log = self.servers[number].directory.join("log");
-                    let log = std::fs::read_to_string(log).unwrap_or_default();
-                    let start = log.len().saturating_sub(4000);
-                    let start =
-                        (start..=log.len()).find(|index| log.is_char_boundary(*index)).unwrap_or(0);
-                    bail!("ZooKeeper server {number} did not become ready: …{}", &log[start..]);
-                }
-                std::thread::sleep(POLL_INTERVAL);
+            if let Err(error) =
+                eventually(&format!("ZooKeeper server {number}"), || self.mode(number))
+            {
+                let log = self.servers[number].directory.join("log");
+                let log = std::fs::read_to_string(log).unwrap_or_default();
+                let start = log.len().saturating_sub(4000);
+                let start =
+                    (start..=log.len()).find(|index| log.is_char_boundary(*index)).unwrap_or(0);
+                bail!("{error}: …{}", &log[start..]);
             }
         }
         Ok(())

@@ -7,16 +7,18 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use mezzo_fault_points::POINTS;
-use mezzo_tests_harness::{Cluster, Daemon, Options};
+use mezzo_tests_harness::{Cluster, Daemon, Options, Wait};
 use mezzo_tests_load::{Load, Random, Tally};
 use tempfile::TempDir;
 
 use crate::nested::{self, NestedLoad};
 use crate::schedule::{Fault, Step, Target, Trap};
 
-pub const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// Short, so that calls reach a restarted daemon before its next kill.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Timeout for a task to end after a kill, and for all tasks to end when the test stops.
 pub const TIMEOUT: Duration = Duration::from_secs(120);
+pub const WAIT: Wait = Wait { timeout: TIMEOUT, pause_max: POLL_INTERVAL };
 /// Time that a daemon gets to reach the enabled fault point, a place in its code where it kills itself. After that
 /// time, the test kills the process.
 const FAULT_POINT_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -223,30 +225,33 @@ impl Testbed {
     }
 
     fn wait(&mut self, description: &str, done: impl Fn(&Self) -> bool) -> Result<()> {
-        let deadline = Instant::now() + TIMEOUT;
-        loop {
-            self.load.read_journal()?;
-            self.nested.check_guarantees()?;
-            if done(self) {
-                return Ok(());
-            }
-            for daemon in [Daemon::Master, Daemon::Agent] {
-                let Some(status) = self.cluster.try_wait(daemon)? else { continue };
-                if daemon == Daemon::Agent && std::mem::take(&mut self.agent_may_exit) {
-                    self.cluster.respawn(daemon, &[])?;
-                } else {
-                    bail!("the {daemon:?} exited unexpectedly with {status}");
-                }
-            }
-            if Instant::now() > deadline {
-                let unfinished = self.load.describe_unfinished();
-                bail!(
-                    "waited {} s for {description}; unfinished tasks and violations:\n  {unfinished}",
-                    TIMEOUT.as_secs()
-                );
-            }
-            std::thread::sleep(POLL_INTERVAL);
+        let outcome = WAIT.until(description, || match self.poll(&done) {
+            Ok(false) => bail!("the condition does not hold"),
+            outcome => Ok(outcome.map(drop)),
+        });
+        outcome.unwrap_or_else(|timeout| {
+            let unfinished = self.load.describe_unfinished();
+            bail!("{timeout}; unfinished tasks and violations:\n  {unfinished}")
+        })
+    }
+
+    /// Returns whether `done` holds. Fails if a guarantee is broken or a daemon has exited.
+    fn poll(&mut self, done: impl Fn(&Self) -> bool) -> Result<bool> {
+        self.load.read_journal()?;
+        self.nested.check_guarantees()?;
+        if done(self) {
+            return Ok(true);
         }
+
+        for daemon in [Daemon::Master, Daemon::Agent] {
+            let Some(status) = self.cluster.try_wait(daemon)? else { continue };
+            if daemon == Daemon::Agent && std::mem::take(&mut self.agent_may_exit) {
+                self.cluster.respawn(daemon, &[])?;
+            } else {
+                bail!("the {daemon:?} exited unexpectedly with {status}");
+            }
+        }
+        Ok(false)
     }
 
     /// Stops the load and checks that all tasks are accounted for and nothing has leaked.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use mezzo_tests_harness::{Cluster, Daemon, Network, Options, Speed, scaled_timeout};
+use mezzo_tests_harness::{Cluster, Daemon, Network, Options, Speed, Wait, retry, scaled_timeout};
 use mezzo_tests_load::{Load, Tally};
 use nix::sys::signal::Signal;
 use tempfile::TempDir;
@@ -23,6 +23,7 @@ const AGENTS: usize = 2;
 const CLIENT_HOST: usize = MASTERS + AGENTS;
 const HOSTS: usize = CLIENT_HOST + 1;
 
+/// The resolution of the reported times.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Timeout for the cluster to recover from an outage, and for all tasks to end when the test stops.
 const TIMEOUT_S: u64 = 120;
@@ -208,31 +209,35 @@ impl Testbed {
         description: &str,
         mut done: impl FnMut(&mut Testbed) -> bool,
     ) -> Result<()> {
-        let deadline = Instant::now() + scaled_timeout(TIMEOUT_S);
-        loop {
-            self.load.read_journal()?;
-            if done(self) {
-                return Ok(());
-            }
-            self.registers.check()?;
-            if let Some((number, status)) = self.masters.find_exited()? {
-                bail!("master {number} exited unexpectedly with {status}");
-            }
-            for agent in &mut self.agents {
-                if let Some(status) = agent.try_wait(Daemon::Agent)? {
-                    bail!("an agent exited unexpectedly with {status}");
-                }
-            }
-            if Instant::now() > deadline {
-                let statuses = Vec::from_iter((0..MASTERS).map(|n| self.masters.query_status(n)));
-                let unfinished = self.load.describe_unfinished();
-                let waited = scaled_timeout(TIMEOUT_S).as_secs();
-                bail!(
-                    "waited {waited} s for {description}; masters: {statuses:?}; tasks:\n  {unfinished}"
-                );
-            }
-            std::thread::sleep(POLL_INTERVAL);
+        let wait = Wait { timeout: scaled_timeout(TIMEOUT_S), pause_max: POLL_INTERVAL };
+        let outcome = wait.until(description, || match self.poll(&mut done) {
+            Ok(false) => bail!("the condition does not hold"),
+            outcome => Ok(outcome.map(drop)),
+        });
+        outcome.unwrap_or_else(|timeout| {
+            let statuses = Vec::from_iter((0..MASTERS).map(|n| self.masters.query_status(n)));
+            let unfinished = self.load.describe_unfinished();
+            bail!("{timeout}; masters: {statuses:?}; tasks:\n  {unfinished}")
+        })
+    }
+
+    /// Returns whether `done` holds. Fails if a guarantee is broken or a daemon has exited.
+    fn poll(&mut self, mut done: impl FnMut(&mut Testbed) -> bool) -> Result<bool> {
+        self.load.read_journal()?;
+        if done(self) {
+            return Ok(true);
         }
+
+        self.registers.check()?;
+        if let Some((number, status)) = self.masters.find_exited()? {
+            bail!("master {number} exited unexpectedly with {status}");
+        }
+        for agent in &mut self.agents {
+            if let Some(status) = agent.try_wait(Daemon::Agent)? {
+                bail!("an agent exited unexpectedly with {status}");
+            }
+        }
+        Ok(false)
     }
 
     /// Stops load and clients. Checks that all tasks are accounted for and all masters have the same registry.
@@ -241,16 +246,11 @@ impl Testbed {
         self.wait("all tasks to end", |testbed| testbed.load.is_settled())?;
         self.load.check_guarantees(true)?;
         let counts = self.registers.close()?;
-        let mut leaks = Vec::new();
-        let deadline = Instant::now() + scaled_timeout(TIMEOUT_S);
-        while Instant::now() < deadline {
-            leaks = self.agents.iter().flat_map(Cluster::leaks).collect();
-            if leaks.is_empty() {
-                break;
-            }
-            std::thread::sleep(POLL_INTERVAL);
-        }
-        ensure!(leaks.is_empty(), "the cleanup left these behind:\n  {}", leaks.join("\n  "));
+        retry("the cleanup", || {
+            let leaks = Vec::from_iter(self.agents.iter().flat_map(Cluster::leaks));
+            ensure!(leaks.is_empty(), "the cleanup left these behind:\n  {}", leaks.join("\n  "));
+            Ok(())
+        })?;
         check_one_leader_per_term(&self.masters.terms())?;
         // Stop the agents, because their reconnections would change the registry.
         self.agents.clear();

@@ -3,12 +3,12 @@
 use std::io::Write;
 use std::net::TcpStream;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
 use mezzo_proto::grpc::CheckedCodec;
 use mezzo_sdk::v1::TaskState;
-use mezzo_tests_harness::{Cluster, Daemon, Options};
+use mezzo_tests_harness::{Cluster, Daemon, Options, assert_becomes};
 use nix::sys::resource::{Resource, getrlimit};
 use tonic::Code;
 use tonic::client::Grpc;
@@ -149,11 +149,7 @@ async fn descriptor_exhaustion_delays_new_clients_and_spares_running_tasks() {
     assert!(read_to_end(&mut waiting).starts_with(b"HTTP/1.1 200"));
     check_service(&mut probe, "agent-fed", 3).await;
     // Now that the agent has file descriptors again, it must finish cleaning up the containers that have ended.
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !cluster.leaks().is_empty() {
-        assert!(Instant::now() < deadline, "the cleanup left these behind: {:#?}", cluster.leaks());
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    assert_becomes("the leaks", Vec::<String>::new(), || cluster.leaks());
 }
 
 /// The master must reject long-lived gRPC streams, such as health watches, from unauthenticated clients. Otherwise

@@ -2,7 +2,6 @@
 
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::path::Path;
-use std::time::Instant;
 
 use fastrand::Rng;
 use mezzo_agent_sys::send_packet;
@@ -10,7 +9,7 @@ use mezzo_sdk::v1::TaskState;
 use mezzo_tests_harness::{Cluster, Options};
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, UnixAddr, connect, socket};
 
-use super::{TIMEOUT, check_service, random_bytes, usage};
+use super::{await_files_at_most, check_service, random_bytes, usage};
 use crate::framework::{Probe, task};
 
 fn connection(path: &Path) -> OwnedFd {
@@ -67,11 +66,7 @@ async fn garbage_on_launcher_socket_does_not_affect_tasks_or_agent_restart() {
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5));
     check_service(&mut probe, "after", 1).await;
     drop(idle_connections);
-    let deadline = Instant::now() + TIMEOUT;
-    while usage(launcher).files > before.files {
-        assert!(Instant::now() < deadline, "{:?}, before {before:?}", usage(launcher));
-        std::thread::sleep(std::time::Duration::from_millis(20));
-    }
+    await_files_at_most("launcher", launcher, before.files);
     let grown = usage(launcher).memory.saturating_sub(before.memory);
     assert!(grown < 16 << 20, "the launcher grew by {grown} bytes");
 }

@@ -5,7 +5,8 @@ use std::process::Output;
 
 use anyhow::{Context, Result};
 
-use super::{Machine, retry};
+use super::Machine;
+use crate::wait::retry;
 use crate::wire::Host;
 
 /// Number of lines of each machine's log in the report of a failure.

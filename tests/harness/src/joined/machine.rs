@@ -15,12 +15,12 @@ use nix::unistd::Pid;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::{eventually, retry};
 use crate::cluster::Options;
 use crate::leftovers::Leftovers;
 use crate::network::Network;
 use crate::processes::{Init, inits};
 use crate::timeouts::{end_of, output_of};
+use crate::wait::{eventually, retry};
 use crate::wire::{Host, ip};
 
 /// A machine of a [`JoinedCluster`](super::JoinedCluster). Dropping it kills its processes and removes its files.

@@ -4,12 +4,11 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
-use crate::testbed::{POLL_INTERVAL, TIMEOUT};
+use crate::testbed::{TIMEOUT, WAIT};
 
 pub(super) struct Api {
     address: String,
@@ -29,7 +28,7 @@ impl Api {
     /// Repeats a call until the agent answers. Fails unless the answer has one of the status `codes`.
     pub(super) fn call(&self, kind: &str, fields: &Value, codes: &[u16]) -> Result<Answer> {
         let call = json!({ "type": kind, kind.to_lowercase(): fields }).to_string();
-        let answer = retry(&call, || Ok(self.exchange(&call).ok()))?;
+        let answer = WAIT.until(&call, || self.exchange(&call))?;
         ensure!(codes.contains(&answer.code), "expected {codes:?} for {call}, but got {answer:?}");
         Ok(answer)
     }
@@ -50,17 +49,5 @@ impl Api {
         let (head, body) = response.split_once("\r\n\r\n").context("the head is incomplete")?;
         let code = head.split(' ').nth(1).context("the response has no status")?.parse()?;
         Ok(Answer { code, body: body.to_owned() })
-    }
-}
-
-/// Repeats `attempt` until it returns a value.
-pub(super) fn retry<T>(description: &str, attempt: impl Fn() -> Result<Option<T>>) -> Result<T> {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        if let Some(value) = attempt()? {
-            return Ok(value);
-        }
-        ensure!(Instant::now() < deadline, "waited {TIMEOUT:?} for {description}");
-        std::thread::sleep(POLL_INTERVAL);
     }
 }

@@ -4,12 +4,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
+use mezzo_tests_harness::eventually;
 use mezzo_tests_load::Random;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::Ledger;
-use super::api::{Api, retry};
+use super::api::Api;
 use super::container::{Container, Plan};
 
 /// Number of containers that a client launches together, so that a crash finds containers in different states.
@@ -46,7 +47,7 @@ impl Client {
     }
 
     fn run_in_task(&mut self, task: &str) -> Result<()> {
-        let parent = retry("the parent task to run", || self.container_of(task))?;
+        let parent = eventually("the parent task to run", || self.container_of(task).transpose())??;
         while !self.ledger.lock().is_stopping {
             let completed = self.run_siblings(&parent)?;
             self.ledger.lock().tally.completed_in_task += completed;
