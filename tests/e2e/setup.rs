@@ -32,14 +32,6 @@ fn wait_for(client: &Machine, list: &str, count: usize, state: &str) -> Result<V
     .with_context(|| format!("{:?}\n{}", client.run(&[list]), client.log()))
 }
 
-/// Waits until a daemon knows a new user. The leader tells the daemons only after it has answered.
-fn wait_for_user(machine: &Machine, daemon: &str, name: &str) -> Result<()> {
-    let roster = machine.config_dir().join(daemon).join("roster.json");
-    eventually(&format!("{name} in {roster:?}"), || {
-        fs::read_to_string(&roster).ok()?.contains(&format!("{name:?}")).then_some(())
-    })
-}
-
 #[track_caller]
 fn assert_refused(machine: &Machine, command: &str, reason: &str) {
     let error = machine.error_of(&words(command)).unwrap();
@@ -67,7 +59,7 @@ fn five_commands_build_a_cluster_that_runs_the_app_of_a_developer() -> Result<()
     let invitation = machines[0].run(&words("users add ann --role shop"))?;
     laptop.run(&printed_commands::<1>(&invitation)?[0])?;
     for master in [&cluster.first, &machines[0], &machines[1]] {
-        wait_for_user(master, "marathon", "ann")?;
+        master.wait_for_user("ann")?;
     }
     let mut app = words("web --instances 2 --route web.example.org --wait -- sh -c");
     app.push("exec python3 -m http.server $PORT0");
@@ -158,9 +150,6 @@ fn single_machine_serves_tasks_services_and_the_web_interface() -> Result<()> {
     admin.run(&printed_commands::<4>(&cluster.instructions)?[3])?;
     let developer = cluster.add_user("ann", &["--role", "shop"])?;
     wait_for(&admin, "agents", 1, "active")?;
-    for daemon in ["agent", "marathon", "services"] {
-        wait_for_user(&cluster.first, daemon, "ann")?;
-    }
     for client in [&cluster.first, &admin, &developer] {
         assert_eq!(client.run(&words("run -- id -un"))?, "nobody\n");
         assert!(client.run(&["ui", "--direct"])?.contains(":6060/ui/#ticket="));

@@ -114,6 +114,7 @@ impl JoinedCluster {
     pub fn add_user(&mut self, name: &str, flags: &[&str]) -> Result<Machine> {
         let laptop = self.machine()?;
         laptop.run(&["login", &self.user_token(name, flags)?])?;
+        self.first.wait_for_user(name)?;
         Ok(laptop)
     }
 

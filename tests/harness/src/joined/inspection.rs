@@ -1,9 +1,10 @@
 //! Questions that a machine's command line answers about the cluster.
 
+use std::fs;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::process::Output;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use super::Machine;
 use crate::wait::retry;
@@ -24,6 +25,26 @@ impl Machine {
         let url = self.wait_for_cell("frameworks", ("name", "marathon"), "webui_url")?;
         let ip = url.split(['/', ':']).find_map(|part| part.parse().ok());
         ip.with_context(|| format!("found no IP address in {url}"))
+    }
+
+    /// Waits until this machine's agent and schedulers know a new user. The leading master tells
+    /// them only after it has answered.
+    pub fn wait_for_user(&self, name: &str) -> Result<()> {
+        for (daemon, directory) in
+            [("agent", "agent"), ("marathon", "marathon"), ("service-scheduler", "services")]
+        {
+            if self.pid(daemon).is_none() {
+                continue;
+            }
+
+            let path = self.config_dir().join(directory).join("roster.json");
+            retry(&format!("the user {name} in {}", path.display()), || {
+                let roster = fs::read_to_string(&path)?;
+                ensure!(roster.contains(&format!("{name:?}")), "the roster is {roster}");
+                Ok(())
+            })?;
+        }
+        Ok(())
     }
 
     /// Returns the network namespace of a task on this machine whose id begins with `prefix`.
