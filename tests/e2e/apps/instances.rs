@@ -3,7 +3,7 @@
 use std::fs;
 use std::net::TcpListener;
 
-use mezzo_tests_harness::{Options, http_request};
+use mezzo_tests_harness::{Options, assert_becomes, http_request};
 use serde_json::{Value, json};
 
 use super::traffic::{HOST, routed_app};
@@ -82,7 +82,9 @@ fn instance_gets_route_and_name_only_when_ready() {
 
     run_script(&task["ports"][0], "");
     fixture.wait_until_deployed();
-    assert_eq!(routed(fixture.marathon.router_address(), HOST).as_deref(), Some("one"));
+    assert_becomes("the page", Some("one".to_owned()), || {
+        routed(fixture.marathon.router_address(), HOST)
+    });
     wait("the name", || resolver.resolves("web-shop.marathon.mesos").then_some(()));
 }
 
@@ -170,7 +172,9 @@ fn app_reads_only_secrets_of_its_role() {
         with(routed_app(1, ""), fields.clone()),
         json!({ "id": "/shop/web", "role": "shop" }),
     ));
-    assert_eq!(routed(fixture.marathon.router_address(), HOST).as_deref(), Some("sesame,sesame"));
+    assert_becomes("the page", Some("sesame,sesame".to_owned()), || {
+        routed(fixture.marathon.router_address(), HOST)
+    });
     assert!(!fixture.get("/v2/apps/shop/web").to_string().contains("sesame"));
 
     fixture.expect(201, "POST", "/v2/apps", &with(sleeper("/other", 1), fields));

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use mezzo_tests_harness::Options;
+use mezzo_tests_harness::{Options, assert_becomes};
 use serde_json::json;
 
 use super::assert_contains;
@@ -34,7 +34,7 @@ fn instance_is_routed_while_ready_and_all_health_checks_pass() {
     assert_eq!(fixture.web_page().unwrap(), "hi");
     fs::remove_file(alive).unwrap();
     wait_for("tasksUnhealthy");
-    assert_eq!(fixture.web_page(), None);
+    assert_becomes("the page", None::<String>, || fixture.web_page());
 }
 
 #[test]
