@@ -1,6 +1,7 @@
 //! Clusters with several masters: elections, failover, membership changes and invalid configurations.
 
-use mezzo_tests_harness::Masters;
+use anyhow::{Context, ensure};
+use mezzo_tests_harness::{Masters, assert_becomes, http_get, retry};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
@@ -25,13 +26,29 @@ fn call(masters: &Masters, index: usize, call: &Value) -> (u16, String) {
     panic!("the masters redirect in a loop: {}", masters.logs())
 }
 
+/// Waits until a master redirects to the current leader. A follower can name no leader, or a dead
+/// leader, for a moment after an election.
+fn wait_for_redirect(masters: &Masters, index: usize) {
+    retry(&format!("master {index} to know the leader"), || {
+        let response = request_to(masters.address(index), "GET", "/redirect", &[], b"");
+        let location = response.header("location").context("the master knows no leader")?;
+        let leader = location.trim_matches('/');
+        let metrics = http_get(leader, "/metrics/snapshot")?;
+        ensure!(metrics.contains(r#""master/elected":1"#), "{leader} does not lead");
+        Ok(())
+    })
+    .unwrap_or_else(|error| panic!("{error:#}{}", masters.logs()));
+}
+
 pub(crate) fn set_weight(masters: &Masters, index: usize, weight: f64) {
+    wait_for_redirect(masters, index);
     let update = json!({ "type": "UPDATE_WEIGHTS", "update_weights": {
         "weight_infos": [{ "role": "eng", "weight": weight }] } });
     assert_eq!(call(masters, index, &update), (200, String::new()), "{}", masters.logs());
 }
 
 pub(crate) fn weight(masters: &Masters, index: usize) -> Option<f64> {
+    wait_for_redirect(masters, index);
     let (code, body) = call(masters, index, &json!({ "type": "GET_WEIGHTS" }));
     assert_eq!(code, 200, "{body}");
     let response: Value = serde_json::from_str(&body).expect("the JSON should parse");
@@ -121,18 +138,17 @@ fn masters_join_and_replace_lost_member() {
     let mut masters = Masters::prepare(3).expect("the masters should be set up");
     masters.start(0, &[]).expect("the master should start alone");
     set_weight(&masters, 0, 2.5);
-    let wait_for_size = |masters: &mut Masters, wanted: f64| {
-        masters
-            .wait("the group to reach the expected size", |masters| {
-                let sizes = (0..3).filter_map(|i| masters.metric(i, "registrar/log/ensemble_size"));
-                sizes.into_iter().any(|size| size == wanted).then_some(())
-            })
-            .expect("the wait should succeed");
-    };
     let first = masters.address(0).to_owned();
     for joiner in [1, 2] {
         masters.start_joiner(joiner, &first).expect("the master should join");
-        wait_for_size(&mut masters, joiner as f64 + 1.0);
+        // A follower that does not know the new group yet could not replace the first master.
+        for index in 0..=joiner {
+            assert_becomes(
+                &format!("the size of the group on master {index}"),
+                Some(joiner as f64 + 1.0),
+                || masters.metric(index, "registrar/log/ensemble_size"),
+            );
+        }
     }
     masters.signal_and_wait(0, Signal::SIGKILL).expect("the master should exit");
     masters.leader().expect("a new leader should be elected");
