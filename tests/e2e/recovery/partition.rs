@@ -4,7 +4,7 @@ use std::path::Path;
 
 use mezzo_sdk::v1::TaskState;
 use mezzo_sdk::v1::task_status::Reason;
-use mezzo_tests_harness::{Cluster, Daemon, Options};
+use mezzo_tests_harness::{Cluster, Daemon, Options, assert_becomes};
 use nix::sys::signal::Signal;
 
 use crate::framework::{Probe, task, until_both_run};
@@ -55,10 +55,9 @@ async fn paused_agent_becomes_unreachable_and_returns_with_tasks() {
     assert!(status.unreachable_time.is_some());
     let status = plain_probe.until_state("plain", TaskState::TaskLost).await;
     assert_eq!(status.reason(), Reason::AgentRemoved);
-    assert_eq!(
-        cluster.master_metric("master/slaves_unreachable").expect("the metric should exist"),
-        1.0
-    );
+    assert_becomes("the unreachable agents", Some(1.0), || {
+        cluster.master_metric("master/slaves_unreachable").ok()
+    });
     let output = cluster.mezzo(&["agents"]).expect("mezzo should run");
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(stdout.contains("unreachable"), "{stdout}");

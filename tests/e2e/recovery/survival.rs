@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use mezzo_sdk::v1::TaskState;
-use mezzo_tests_harness::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Options, assert_becomes};
 
 use crate::framework::{Probe, task};
 
@@ -86,8 +86,9 @@ async fn sigterm_leaves_tasks_running_and_sigusr1_ends_them() {
     let status = probe.until_ended("stays").await;
     assert_eq!(status.state(), TaskState::TaskLost);
     assert_eq!(status.reason(), mezzo_sdk::v1::task_status::Reason::AgentRemoved);
-    let unregistered = cluster.master_metric("master/slave_removals/reason_unregistered");
-    assert_eq!(unregistered.expect("the metric should exist"), 1.0);
+    assert_becomes("the unregistered agents", Some(1.0), || {
+        cluster.master_metric("master/slave_removals/reason_unregistered").ok()
+    });
     assert!(cluster.container_cgroups().is_empty(), "{:?}", cluster.container_cgroups());
 }
 
