@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Output, Stdio};
 
-use mezzo_tests_harness::{end_of, eventually, first_line, output};
+use mezzo_tests_harness::{assert_becomes, end_of, eventually, first_line, output};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -97,9 +97,10 @@ fn dev_recovers_tasks_after_forced_exit() {
         String::from_utf8_lossy(&output.stdout).into_owned()
     };
     let (mut dev, address) = start();
-    let stubborn = "trap '' TERM; while :; do sleep 0.05; done";
+    let stubborn = "trap '' TERM; echo trapped; while :; do sleep 0.05; done";
     let task = ["run", "--detach", "--name=stubborn", "--grace=1h", "--", "sh", "-c", stubborn];
     run(&address, &task);
+    assert_becomes("the log", "trapped\n", || run(&address, &["logs", "stubborn"]));
     interrupt(&dev);
     let stderr_lines = BufReader::new(dev.stderr.take().expect("the output should be piped"))
         .lines()

@@ -69,7 +69,9 @@ fn commands_accept_names_of_apps_and_machines() -> Result<()> {
     {
         assert_eq!(shell(&ann, command, "echo $MEZZO_INSTANCE_INDEX")?.trim(), expected);
     }
-    assert_eq!(run(&ann, "logs web")?.lines().count(), 2);
+    eventually("a line of each instance", || {
+        run(&ann, "logs web").ok().filter(|logs| logs.lines().count() == 2)
+    })?;
     assert_eq!(run(&ann, "logs web.1")?.trim(), "number 1");
     assert!(run(&ann, "stats web.1 --interval 10ms --output json")?.contains("shop_web"));
     run(&ann, "cp /etc/passwd /shop/web.1:copy")?;

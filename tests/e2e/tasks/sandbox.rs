@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use mezzo_sdk::v1::TaskState;
-use mezzo_tests_harness::{Cluster, Options, output_of};
+use mezzo_tests_harness::{Cluster, Options, assert_becomes, output_of};
 use nix::sys::signal::Signal;
 
 use crate::clients::everyday::mezzo;
@@ -163,10 +163,8 @@ async fn output_is_bounded_and_follower_survives_agent_restart() {
     let mut expected = vec![b'a'; 300_000];
     expected.extend(b"end\n");
     assert!(received == expected, "{} bytes: {stderr}", received.len());
-    assert!(
-        !sandbox.join("stdout.3").exists(),
-        "rotation should keep only the configured number of files"
-    );
+    // A rotation removes the oldest file last.
+    assert_becomes("the existence of stdout.3", false, || sandbox.join("stdout.3").exists());
     let size =
         |name: &str| std::fs::metadata(sandbox.join(name)).map_or(0, |metadata| metadata.len());
     assert!(size("stdout.1") <= 64 << 10 && size("stdout.2") <= 64 << 10);
