@@ -118,7 +118,7 @@ async fn lease_renews_itself_and_expires_after_its_holder_is_gone() {
 async fn restore_returns_keys_and_voids_leases_and_versions() {
     let mut masters = single_master(&[]);
     let namespace = connect(&masters).await;
-    let old = win(&mut namespace.election("first:1", Duration::from_secs(1))).await;
+    let old = win(&mut namespace.election("first:1", scaled_timeout(8))).await;
     old.write(create("kept")).await.unwrap();
     let work_dir = masters.work_dir(0).display().to_string();
     let file = format!("{work_dir}.backup");

@@ -67,6 +67,16 @@ fn assert_none_lost_or_doubled(fixture: &Fixture, count: usize) {
     assert_eq!((started.len(), started), (count, running));
 }
 
+/// Unlike [`Fixture::deploy`], tolerates a stall that ends the [`SHORT_LEASE`].
+fn deploy_two_instances(fixture: &Fixture) {
+    let apps = json!([routed_app(2, "one")]);
+    wait("the app", || {
+        let reply = fixture.marathon.request("PUT", "/v2/apps?force=true", &apps).ok()?;
+        (reply.status == 200).then_some(())
+    });
+    assert_none_lost_or_doubled(fixture, 2);
+}
+
 #[test]
 fn leader_without_launches_says_so_and_removes_apps() {
     let fixture = Fixture::start_with(Options::default(), &["--no-launches"]);
@@ -80,12 +90,7 @@ fn leader_without_launches_says_so_and_removes_apps() {
 #[test]
 fn standby_replaces_killed_frozen_and_abdicating_leader() {
     let mut fixture = Fixture::start_with(Options::default(), &[SHORT_LEASE]);
-    let apps = json!([routed_app(2, "one")]);
-    wait("the app", || {
-        let reply = fixture.marathon.request("PUT", "/v2/apps?force=true", &apps).ok()?;
-        (reply.status == 200).then_some(())
-    });
-    assert_none_lost_or_doubled(&fixture, 2);
+    deploy_two_instances(&fixture);
     for (signal, instances) in [(Signal::SIGKILL, 4), (Signal::SIGSTOP, 6)] {
         let leader = std::mem::replace(&mut fixture.marathon, start_copy(&fixture.cluster));
         let standby = &fixture.marathon;
@@ -124,7 +129,7 @@ fn deployment_survives_killed_and_frozen_master() {
     cluster.set_master(&masters.addresses());
     cluster.start_agent_alone().expect("the agent should start");
     let fixture = Fixture { marathon: start_copy(&cluster), cluster };
-    fixture.deploy(&routed_app(2, "one"));
+    deploy_two_instances(&fixture);
     let load = Load::start(&fixture.marathon, "/");
 
     let leader = masters.leader().expect("a master should lead");
