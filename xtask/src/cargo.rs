@@ -62,22 +62,26 @@ pub enum Cache {
 /// # Errors
 /// When the build fails.
 pub fn build_programs(cache: Cache) -> Result<()> {
-    build(&["--package=mezzo", "--package=mezzo-agent-launcher"], cache)
+    build(&["build", "--package=mezzo", "--package=mezzo-agent-launcher"], cache)
 }
 
-/// Builds all programs, examples and tests. All test commands use this one selection of packages: another selection
-/// would enable other features, and compile many dependencies again.
+/// Builds all programs, examples and tests.
 ///
 /// # Errors
 /// When the build fails.
 pub fn build_all(cache: Cache) -> Result<()> {
     // `--all-targets` would also compile the targets with `test = false` a second time, as benchmarks.
-    build(&["--profile=test", "--workspace", "--lib", "--bins", "--examples", "--tests"], cache)
+    let targets = ["--lib", "--bins", "--examples", "--tests"];
+    build(&[&["build", "--profile=test", "--workspace"], &targets[..]].concat(), cache)
 }
 
-fn build(selection: &[&str], cache: Cache) -> Result<()> {
-    let mut build = command(["build", "--locked"]);
-    build.args(selection);
+/// Runs a `cargo` command that compiles, with the versions of the lock file.
+///
+/// # Errors
+/// When the build fails.
+pub fn build(arguments: &[&str], cache: Cache) -> Result<()> {
+    let mut build = command(arguments.iter().copied());
+    build.arg("--locked");
     if cache == Cache::Disabled && std::env::var_os("RUSTC_WRAPPER").is_none() {
         build.env("RUSTC_WRAPPER", root().join("xtask/rustc-without-cache"));
     }

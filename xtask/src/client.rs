@@ -7,7 +7,7 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use crate::{cargo, nextest, prebuilt};
+use crate::{cargo, prebuilt};
 
 pub const WINDOWS: &str = "x86_64-pc-windows-gnu";
 pub const MACOS: &str = "aarch64-apple-darwin";
@@ -26,15 +26,6 @@ pub fn build_windows(profile: &str) -> Result<PathBuf> {
     build.args(["--profile", profile]);
     cargo::run(build)?;
     Ok(target_directory()?.join(WINDOWS).join(cargo::profile_directory(profile)).join("mezzo.exe"))
-}
-
-/// Builds `mezzo.exe`, and runs its tests.
-///
-/// # Errors
-/// When a tool cannot be installed, or the build or a test fails.
-pub fn test_windows(filters: &[String]) -> Result<()> {
-    build_windows("dev")?;
-    nextest::run(&["--profile=client"], filters)
 }
 
 /// Runs `cargo check` for macOS. Linking would need Apple's SDK.

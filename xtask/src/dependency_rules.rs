@@ -12,16 +12,18 @@
 //! 7. *Ownership*: the structs in [`OWNED_RECORDS`] have no `pub` or `pub(crate)` fields.
 //! 8. *Portable client*: see [`portability`].
 //! 9. *Released features*: see [`features`].
+//! 10. *One test build*: see [`test_features`].
 
 mod features;
 mod portability;
+mod test_features;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, bail};
-use serde_json::Value;
 
 use crate::cargo;
+use crate::metadata::Metadata;
 
 const PURE: &[&str] = &[
     "mezzo-types",
@@ -126,8 +128,14 @@ const AGENT_LAYERS: &[(&str, &[&str])] = &[
 const STANDALONE: &[&str] = &["mezzo-agent-simulated"];
 
 /// Crates that may depend on both master and agent.
-const MAY_USE_MASTER_AND_AGENT: &[&str] =
-    &["mezzo", "mezzo-tests-fuzz", "mezzo-tests-harness", "mezzo-tests-sim", "mezzo-benches"];
+const MAY_USE_MASTER_AND_AGENT: &[&str] = &[
+    "mezzo",
+    "mezzo-tests-features",
+    "mezzo-tests-fuzz",
+    "mezzo-tests-harness",
+    "mezzo-tests-sim",
+    "mezzo-benches",
+];
 
 /// Crates with lint tables of their own.
 const OWN_LINTS: &[(&str, &str)] = &[
@@ -153,9 +161,11 @@ const OWNED_RECORDS: &[(&str, &str)] = &[
 /// # Errors
 /// Fails with a list of all violations, or if cargo cannot report the dependencies.
 pub fn run() -> Result<()> {
-    let workspace = Workspace::read()?;
+    let metadata = Metadata::read()?;
+    let workspace = Workspace::read(&metadata)?;
     let mut violations = workspace.violations();
     violations.extend(features::violations()?);
+    violations.extend(test_features::violations(&metadata)?);
     violations.extend(portability::violations()?);
     for (path, record) in OWNED_RECORDS {
         let source = std::fs::read_to_string(cargo::root().join(path))
@@ -196,32 +206,19 @@ struct Member {
 }
 
 impl Workspace {
-    fn read() -> Result<Self> {
-        let arguments = ["metadata", "--no-deps", "--format-version", "1"];
-        let metadata = cargo::read(cargo::command(arguments))?;
-        let metadata: Value =
-            serde_json::from_str(&metadata).context("`cargo metadata` printed invalid JSON")?;
-        let packages =
-            metadata["packages"].as_array().context("`cargo metadata` lists no packages")?;
+    fn read(metadata: &Metadata) -> Result<Self> {
         let mut workspace = Workspace::default();
-        for package in packages {
-            let name =
-                package["name"].as_str().context("a package in `cargo metadata` has no name")?;
-            let manifest = package["manifest_path"]
-                .as_str()
-                .context("a package in `cargo metadata` has no manifest path")?;
-            let manifest = std::fs::read_to_string(manifest)
-                .with_context(|| format!("cannot read {manifest}"))?;
-            let dependencies = package["dependencies"].as_array().into_iter().flatten();
+        for package in &metadata.packages {
+            let manifest = std::fs::read_to_string(&package.manifest_path)
+                .with_context(|| format!("cannot read {}", package.manifest_path.display()))?;
+            let own = package.dependencies.iter().filter(|dependency| dependency.kind.is_none());
             let member = Member {
-                dependencies: dependencies
-                    .filter(|dependency| dependency["kind"].is_null())
-                    .filter_map(|dependency| dependency["name"].as_str().map(str::to_owned))
-                    .collect(),
+                dependencies: own.map(|dependency| dependency.name.clone()).collect(),
                 takes_workspace_lints: takes_workspace_lints(&manifest),
             };
-            workspace.members.insert(name.to_owned(), member);
+            workspace.members.insert(package.name.clone(), member);
         }
+
         for name in PURE {
             // Use `cargo tree` for one package. `cargo metadata` would merge the features of all workspace members, and
             // so list dependencies that this crate does not have by itself.

@@ -14,8 +14,10 @@ use anyhow::{Context, Result, bail};
 
 use self::manifest::Manifest;
 use self::toolchain::Toolchain;
+use crate::cargo;
 use crate::digest::{digest, list_digests};
-use crate::{cargo, nextest};
+use crate::nextest::{Report, Run};
+use crate::scope::Scope;
 
 /// Source directory of the programs, relative to the repository's root.
 const SOURCES: &str = "agent-ebpf";
@@ -52,7 +54,7 @@ pub fn build() -> Result<()> {
 ///
 /// # Errors
 /// When the check fails, or for the same reasons as [`build`].
-pub fn check() -> Result<()> {
+pub fn check(report: &mut Report) -> Result<()> {
     verify()?;
     let committed = Manifest::read()?;
     let toolchain = Toolchain::prepare()?;
@@ -79,9 +81,8 @@ pub fn check() -> Result<()> {
     );
     let path = cargo::target()?.join("ebpf/fresh.o");
     std::fs::write(&path, &object).with_context(|| format!("cannot write {path:?}"))?;
-    let mut test = nextest::command("run")?;
-    test.arg("--filterset=binary(kernel)").env("MEZZO_EBPF_OBJECT", &path);
-    cargo::run(test)
+    let tests = Run::new("default", &Scope::test_program("kernel")?)?;
+    tests.variable("MEZZO_EBPF_OBJECT", &path).execute(&[], report)
 }
 
 /// Checks that the committed object and its sources match the manifest. Needs no eBPF tools.

@@ -5,6 +5,8 @@
 //! - `environment`: sets the variables of all builds, including a plain `cargo build`.
 //! - `prebuilt`: installs RocksDB, nextest, mdBook and Node.js from conda-forge.
 //! - `cargo`: runs child commands.
+//! - `metadata`: lists the workspace's packages and targets.
+//! - `scope`: builds only the selected tests.
 //! - `rocksdb`: shows the progress of compiling RocksDB.
 //! - `ebpf`: builds and checks the eBPF object.
 //! - `web`, `screenshots`: build, check and photograph the web interface.
@@ -38,6 +40,7 @@ mod environment;
 mod fresh;
 mod host;
 mod kills;
+mod metadata;
 mod nextest;
 mod outages;
 mod packages;
@@ -45,6 +48,7 @@ mod prebuilt;
 mod preflight;
 mod registry;
 mod rocksdb;
+mod scope;
 mod screenshots;
 mod sim;
 mod steps;
@@ -140,7 +144,7 @@ fn main() -> ExitCode {
         Command::Kills(options) => kills::run(&options),
         Command::Outages(options) => outages::run(&options),
         Command::BuildEbpf { check: false } => ebpf::build(),
-        Command::BuildEbpf { check: true } => ebpf::check(),
+        Command::BuildEbpf { check: true } => ebpf::check(&mut nextest::Report::default()),
         Command::BuildWeb => web::build(),
         Command::Screenshots(options) => screenshots::run(&options),
         Command::Docs(options) => docs::run(&options),

@@ -64,6 +64,11 @@ impl Requirement {
     }
 }
 
+/// Returns whether the variable `CI` is `true`.
+pub fn is_ci() -> bool {
+    std::env::var("CI").is_ok_and(|value| value == "true")
+}
+
 fn can_create_namespaces() -> bool {
     // The root of a user namespace can create namespaces, but cannot create devices or load eBPF programs.
     let map = std::fs::read_to_string("/proc/self/uid_map");
@@ -114,9 +119,8 @@ impl Preflight {
     /// When anything is left out and the variable `CI` is `true`.
     pub fn announce(&self) -> Result<()> {
         self.print();
-        let is_ci = std::env::var("CI").is_ok_and(|value| value == "true");
         ensure!(
-            self.parts_by_reason.is_empty() || !is_ci,
+            self.parts_by_reason.is_empty() || !is_ci(),
             "nothing may be left out with CI=true; remove the causes above, or unset CI to run the rest"
         );
         Ok(())

@@ -1,89 +1,184 @@
-//! `cargo xtask test`: runs the default tests, which need only Debian's packages and crates, or named suites.
+//! `cargo xtask test`: runs the default tests, which need only Debian's packages and crates, or
+//! named suites.
 //!
 //! - `selection`: leaves out the default tests that cannot run on this machine.
+//! - `doctests`: runs the examples in doc comments.
 //! - `suite`: the named suites.
+//! - `history`: the last pass of each suite.
 
+mod doctests;
+mod history;
 mod selection;
 mod suite;
 
-use anyhow::Result;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
 use clap::ValueEnum;
 
+use self::history::{History, Pass};
 use self::selection::Selection;
 use self::suite::Suite;
-use crate::cargo::{self, Cache};
+use crate::cargo::Cache;
+use crate::nextest::Report;
 use crate::prebuilt;
-use crate::preflight::Preflight;
+use crate::preflight::{self, Preflight};
+use crate::scope::Scope;
 use crate::steps::Steps;
 
 /// Flags of `cargo xtask test`.
 #[derive(clap::Args)]
 pub struct Options {
-    /// Run only the tests whose names contain one of these texts, and compile incrementally
+    /// Run only the tests whose names contain one of these texts
     #[arg(value_name = "FILTER")]
     filters: Vec<String>,
-    /// Also run all named suites
-    #[arg(long, conflicts_with_all = ["filters", "suites"])]
-    full: bool,
+    /// Build and run only the tests of this crate, given by name or directory; can be repeated
+    #[arg(short = 'p', long = "package", value_name = "CRATE", conflicts_with = "suites")]
+    crates: Vec<String>,
+    /// Build and run only this integration test program, such as e2e; can be repeated
+    #[arg(long = "test", value_name = "PROGRAM", conflicts_with = "suites")]
+    programs: Vec<String>,
     /// Run this suite instead of the default tests; can be repeated
     #[arg(long = "suite", value_name = "NAME")]
     suites: Vec<Suite>,
+    /// Also run all named suites
+    #[arg(long, conflicts_with_all = ["filters", "crates", "programs", "suites"])]
+    full: bool,
+    /// Run the suites that passed longest ago, as many as fit into this time, such as 30m
+    #[arg(long, value_name = "DURATION", value_parser = history::parse_budget, exclusive = true)]
+    oldest: Option<Duration>,
     /// Install the tools and compile the tests, but do not run them
     #[arg(long)]
     no_run: bool,
 }
 
-/// Runs the tests that `options` select. Continues after a failed test, so that a single run reports all failures.
+/// Runs the tests that `options` select. Continues after a failed test, so that a single run
+/// reports all failures.
 ///
 /// # Errors
 /// When a step fails, or tests are left out in CI.
 pub fn run(options: &Options) -> Result<()> {
-    let Options { filters, full, suites, no_run } = options;
+    let mut session = Session::new(options);
     let mut preflight = Preflight::default();
-    let selection = suites.is_empty().then(|| Selection::for_this_machine(&mut preflight));
-    preflight.announce()?;
 
-    let mut steps = Steps::default();
-    let mut suites = if *full { Suite::value_variants() } else { suites }.to_vec();
-    suites
-        .retain(|suite| steps.run(&format!("prepare {}", suite.name()), || suite.prepare(filters)));
-    let needs_build = selection.is_some() || suites.iter().any(|suite| suite.needs_build());
-    if needs_build {
-        let cache = if filters.is_empty() { Cache::Disabled } else { Cache::Incremental };
-        let is_built = steps.run("install", || install(selection.as_ref()))
-            && steps.run("build", || cargo::build_all(cache));
-        if !is_built {
-            return steps.finish();
-        }
+    if let Some(budget) = options.oldest {
+        session.run_oldest_suites(budget)?;
+    } else if options.suites.is_empty() {
+        let scope = Scope::of(&options.crates, &options.programs)?;
+        let selection = Selection::for_this_machine(&mut preflight);
+        preflight.announce()?;
+        session.run_default_tests(&scope, &selection);
     }
-    if *no_run {
-        return steps.finish();
-    }
-
-    if let Some(selection) = &selection {
-        steps.run("tests", || selection.run(filters));
-        if filters.is_empty() {
-            steps.run("doctests", run_doctests);
-        }
-    }
+    let suites = if options.full { Suite::value_variants() } else { &options.suites };
     for suite in suites {
-        steps.run(&suite.name(), || suite.run(filters));
+        session.run_suite(*suite);
     }
+
+    let Session { steps, report, .. } = session;
+    print!("{report}");
     let outcome = steps.finish();
     preflight.print();
+    if let Some(counts) = report.counts() {
+        println!("\n{counts}");
+    }
     outcome
 }
 
-/// Installs nextest, and the packages of the default tests if they are selected.
-fn install(selection: Option<&Selection>) -> Result<()> {
-    if let Some(selection) = selection {
-        selection.install_packages()?;
-    }
-    prebuilt::NEXTEST.install().map(drop)
+/// The steps and results of one command.
+struct Session<'a> {
+    options: &'a Options,
+    /// True if the user has selected only some tests, and so is probably about to edit and repeat.
+    is_partial: bool,
+    steps: Steps,
+    report: Report,
 }
 
-/// Runs the examples in doc comments, which nextest cannot run.
-fn run_doctests() -> Result<()> {
-    let arguments = ["test", "--workspace", "--locked", "--doc", "--no-fail-fast", "--quiet"];
-    cargo::run(cargo::command(arguments))
+impl Session<'_> {
+    fn new(options: &Options) -> Session<'_> {
+        let Options { filters, crates, programs, .. } = options;
+        let is_partial = !filters.is_empty() || !crates.is_empty() || !programs.is_empty();
+        Session { options, is_partial, steps: Steps::default(), report: Report::default() }
+    }
+
+    fn run_default_tests(&mut self, scope: &Scope, selection: &Selection) {
+        let is_built = self.steps.run("install", || selection.install_packages())
+            && self.build("build", scope);
+        if !is_built || self.options.no_run {
+            return;
+        }
+
+        self.steps.run("tests", || selection.run(scope, &self.options.filters, &mut self.report));
+        if !self.is_partial {
+            self.steps.run("doctests", || doctests::run(&mut self.report));
+        }
+    }
+
+    /// Runs each suite that is expected to end within the `budget`, the oldest first. A suite that
+    /// has started is never interrupted.
+    fn run_oldest_suites(&mut self, budget: Duration) -> Result<()> {
+        let start = Instant::now();
+        let history = History::read()?;
+
+        let mut postponed = Vec::new();
+        for suite in history.oldest_first() {
+            let expected = history.expected_duration(suite);
+            if start.elapsed() + expected <= budget {
+                self.run_suite(suite);
+            } else {
+                postponed.push(format!("{} ({} s)", suite.name(), expected.as_secs()));
+            }
+        }
+
+        if !postponed.is_empty() {
+            println!(
+                "\nNo time was left for these suites, the oldest first: {}",
+                postponed.join(", ")
+            );
+        }
+        ensure!(
+            postponed.len() < Suite::value_variants().len(),
+            "no suite fits into {} s; give --oldest more time",
+            budget.as_secs()
+        );
+        Ok(())
+    }
+
+    fn run_suite(&mut self, suite: Suite) {
+        let name = suite.name();
+        let filters = &self.options.filters;
+        // The sources can change while the suite runs.
+        let commit = history::current_commit();
+
+        let mut scope = None;
+        let is_prepared = self.steps.run(&format!("prepare {name}"), || {
+            scope = suite.scope()?;
+            suite.prepare(filters)
+        });
+        let is_built =
+            is_prepared && scope.is_none_or(|scope| self.build(&format!("build {name}"), &scope));
+        if !is_built || self.options.no_run {
+            return;
+        }
+
+        let start = Instant::now();
+        let has_passed = self.steps.run(&name, || suite.run(filters, &mut self.report));
+        let duration = start.elapsed();
+
+        // CI works in a clone, whose changes are lost.
+        if has_passed && !self.is_partial && !preflight::is_ci() {
+            match commit.and_then(|commit| History::record(suite, Pass::now(commit, duration)?)) {
+                Ok(()) => println!("Recorded the pass in {}; commit that file.", history::PAGE),
+                Err(error) => eprintln!("warning: the pass of {name} is not recorded: {error:#}"),
+            }
+        }
+    }
+
+    /// Returns whether the build has succeeded.
+    fn build(&mut self, step: &str, scope: &Scope) -> bool {
+        let cache = if self.is_partial { Cache::Incremental } else { Cache::Disabled };
+        self.steps.run(step, || {
+            prebuilt::NEXTEST.install()?;
+            scope.build(cache)
+        })
+    }
 }

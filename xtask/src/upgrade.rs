@@ -5,7 +5,9 @@ use std::{env, fs};
 
 use anyhow::{Context, Result};
 
-use crate::{cargo, host, nextest};
+use crate::nextest::{Report, Run};
+use crate::scope::Scope;
+use crate::{cargo, host};
 
 /// The commit of release 0.2.
 const COMMIT: &str = "728620442cc7e40106cfe183e5dd3a9558e3ec25";
@@ -37,11 +39,9 @@ pub fn prepare() -> Result<()> {
 ///
 /// # Errors
 /// When a test fails.
-pub fn run(filters: &[String]) -> Result<()> {
-    let mut command = nextest::command("run")?;
-    command.arg("--profile=upgrade").args(filters);
-    command.env("MEZZO_PREVIOUS", cache_directory()?.join("mezzo"));
-    cargo::run(command)
+pub fn run(scope: &Scope, filters: &[String], report: &mut Report) -> Result<()> {
+    let previous = cache_directory()?.join("mezzo");
+    Run::new("upgrade", scope)?.variable("MEZZO_PREVIOUS", previous).execute(filters, report)
 }
 
 fn cache_directory() -> Result<PathBuf> {

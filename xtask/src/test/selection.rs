@@ -5,9 +5,11 @@
 
 use anyhow::Result;
 
+use crate::host;
+use crate::nextest::{Report, Run};
 use crate::packages::{CURL, FINCORE, JAVA, OPENSSL, PYTHON, Package, ZOOKEEPER};
 use crate::preflight::{Preflight, Requirement};
-use crate::{host, nextest};
+use crate::scope::Scope;
 
 /// The suite `ecosystem`. The default tests are the rest of nextest's default profile, so CI cannot miss a test.
 pub const ECOSYSTEM: &str = "binary(e2e) & (
@@ -181,16 +183,17 @@ impl Selection {
         host::prepare_with_optional(&packages)
     }
 
-    /// Runs the selected tests whose names contain one of the `filters`, if any are given.
+    /// Runs the selected tests of `scope` whose names contain one of the `filters`, if any are given.
     ///
     /// # Errors
     /// When a test fails, or no test is selected.
-    pub fn run(&self, filters: &[String]) -> Result<()> {
+    pub fn run(&self, scope: &Scope, filters: &[String], report: &mut Report) -> Result<()> {
         if !filters.is_empty() {
             println!(
                 "The filter applies to the default tests. For the tests of a suite, such as ecosystem, add --suite NAME."
             );
         }
-        nextest::run(&["--filterset", &self.filterset], filters)
+        let filterset = format!("({}) & {}", scope.filterset(), self.filterset);
+        Run::new("default", scope)?.filterset(&filterset).execute(filters, report)
     }
 }

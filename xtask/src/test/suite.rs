@@ -1,15 +1,19 @@
 //! The named suites. `.config/nextest.toml` assigns the tests to them.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
 
 use super::selection::ECOSYSTEM;
+use crate::nextest::{Report, Run};
 use crate::packages::{
     BROWSER, CLIENTS, DEBOOTSTRAP, GO, LIBMESOS, MUSL, NETWORK, PACKAGING, PODMAN, ROUTER, SAMPLES,
     SYSTEMD, WINE,
 };
 use crate::preflight::Requirement;
-use crate::{apt, client, ebpf, fresh, host, kills, nextest, outages, prebuilt, upgrade, vm, web};
+use crate::scope::Scope;
+use crate::{apt, client, ebpf, fresh, host, kills, outages, prebuilt, upgrade, vm, web};
 
 /// Number of outages in the suite: ten rounds of 44. In total, the test kills the leader 200 times, pauses a master 100
 /// times, and injects every other kind of outage ten times.
@@ -34,7 +38,7 @@ pub enum Suite {
     DeliberateBugs,
     /// Operate a web shop with PostgreSQL on six machines, under load
     Shop,
-    /// Upgrade a running cluster from the previous release, and downgrade it
+    /// Upgrade a running cluster from the previous release, and return with a backup
     Upgrade,
     /// Test the cluster network with real programs, faults and attacks
     Network,
@@ -58,8 +62,10 @@ pub enum Suite {
     Client,
     /// Use the web interface by keyboard and at 360 px, and check its screens with axe
     Accessibility,
-    /// Run simulations, fuzz targets and property tests with new random seeds, and the engine of stateful services with 1,000 seeds
+    /// Run simulations, fuzz targets and property tests with more seeds, and with random seeds
     Seeds,
+    /// Repeat default tests with many more tasks, connections or bytes
+    Stress,
     /// Operate ZooKeeper as a service, with faults
     Zookeeper,
     /// Operate Kafka as a service, with faults
@@ -82,9 +88,28 @@ impl Suite {
         self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
     }
 
-    /// Returns whether the suite runs programs of the test build.
-    pub fn needs_build(self) -> bool {
-        !matches!(self, Suite::Fresh | Suite::Ebpf)
+    /// Returns a guess at the suite's duration on two processors, for as long as no pass is
+    /// recorded.
+    pub fn estimated_duration(self) -> Duration {
+        match self {
+            Suite::Fresh | Suite::Vm => Duration::from_hours(2),
+            Suite::Compose | Suite::Accessibility | Suite::Ebpf => Duration::from_mins(5),
+            _ => Duration::from_mins(15),
+        }
+    }
+
+    /// Returns the tests that must be built for the suite, or `None` if the suite builds by itself.
+    ///
+    /// # Errors
+    /// As [`Scope::of`].
+    pub fn scope(self) -> Result<Option<Scope>> {
+        let scope = match self {
+            Suite::Fresh | Suite::Ebpf => return Ok(None),
+            Suite::Vm | Suite::Seeds | Suite::Stress => Scope::Workspace,
+            Suite::DeliberateBugs => Scope::test_program("simulation")?,
+            _ => Scope::test_program("e2e")?,
+        };
+        Ok(Some(scope))
     }
 
     /// Checks that the suite can run with these `filters`, and installs its tools.
@@ -113,7 +138,7 @@ impl Suite {
             }
             Suite::Fresh => apt::install(DEBOOTSTRAP, &[]),
             Suite::DeliberateBugs | Suite::Ebpf => host::prepare(&[]),
-            Suite::Outages | Suite::Seeds | Suite::Shop | Suite::FalseAlarms => {
+            Suite::Outages | Suite::Seeds | Suite::Stress | Suite::Shop | Suite::FalseAlarms => {
                 host::prepare_to_test(&[])
             }
             Suite::Upgrade => {
@@ -150,28 +175,35 @@ impl Suite {
         }
     }
 
-    /// Runs the tests whose names contain one of the `filters`, or all tests if there are no filters.
+    /// Runs the tests whose names contain one of the `filters`, or all tests if there are no
+    /// filters. Adds the results of nextest to `report`.
     ///
     /// # Errors
     /// When a test fails.
-    pub fn run(self, filters: &[String]) -> Result<()> {
+    pub fn run(self, filters: &[String], report: &mut Report) -> Result<()> {
         let name = self.name();
+        let scope = self.scope()?.unwrap_or(Scope::Workspace);
+        let profile = |profile| Run::new(profile, &scope);
+
         match self {
             Suite::Fresh => fresh::run(),
             Suite::Kills => {
-                nextest::run(&["--profile=kills"], &[])?;
+                profile("kills")?.execute(&[], report)?;
                 kills::run(&kills::Options { kills: kills::DEFAULT_COUNT, ..Default::default() })
             }
             Suite::Outages => {
                 let count = Some(SUITE_OUTAGE_COUNT);
                 outages::run(&outages::Options { count, ..Default::default() })
             }
-            Suite::Seeds => nextest::run_with_random_seeds(filters),
-            Suite::Upgrade => upgrade::run(filters),
+            Suite::Upgrade => upgrade::run(&scope, filters, report),
             Suite::Vm => vm::suite(filters),
-            Suite::Ebpf => ebpf::check(),
-            Suite::Client => client::test_windows(filters).and(client::check_macos()),
-            Suite::Ecosystem => nextest::run(&["--filterset", ECOSYSTEM], filters),
+            Suite::Ebpf => ebpf::check(report),
+            Suite::Client => {
+                client::build_windows("dev")?;
+                let windows = profile("client")?.execute(filters, report);
+                windows.and(client::check_macos())
+            }
+            Suite::Ecosystem => profile("default")?.filterset(ECOSYSTEM).execute(filters, report),
             Suite::Package
             | Suite::DeliberateBugs
             | Suite::Shop
@@ -183,7 +215,9 @@ impl Suite {
             | Suite::Samples
             | Suite::Comparisons
             | Suite::Drivers
-            | Suite::Accessibility => nextest::run(&["--profile", &name], filters),
+            | Suite::Accessibility
+            | Suite::Seeds
+            | Suite::Stress => profile(&name)?.execute(filters, report),
             Suite::Zookeeper
             | Suite::Kafka
             | Suite::Cassandra
@@ -191,8 +225,8 @@ impl Suite {
             | Suite::Mysql
             | Suite::Elasticsearch
             | Suite::Yarn => {
-                let filterset = format!("--filterset=test(services::{name}::)");
-                nextest::run(&["--profile=services", &filterset], filters)
+                let filterset = format!("test(services::{name}::)");
+                profile("services")?.filterset(&filterset).execute(filters, report)
             }
         }
     }

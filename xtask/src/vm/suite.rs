@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::kernel::Kernel;
 use super::machine::Machine;
 use super::quoted;
+use crate::scope::Scope;
 use crate::{cargo, nextest};
 
 /// Time limit of the whole suite, including the boot.
@@ -98,7 +99,7 @@ const SELECTIONS: &[TestSelection] = &[
 /// # Errors
 /// When the virtual machine or a test fails, or no test is selected.
 pub fn run(filters: &[String]) -> Result<()> {
-    let mut list = nextest::command("list")?;
+    let mut list = nextest::command("list", &Scope::Workspace)?;
     list.arg("--message-format=json");
     let list: Value =
         serde_json::from_str(&cargo::read(list)?).context("nextest printed invalid JSON")?;

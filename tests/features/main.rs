@@ -1,0 +1,1 @@
+//! This crate consists of its dependencies; see `xtask/src/scope.rs`.
