@@ -281,7 +281,8 @@ async fn agent_returns_to_the_right_master_after_an_impostor() {
 
     // Use a master restored from a backup as the impostor, because it leads with a higher term than the real master.
     let backup = cluster.directory().join("backup").display().to_string();
-    let (master_dir, saved_dir) = (cluster.master_work_dir(), cluster.directory().join("right"));
+    let master_dir = cluster.master_work_dir();
+    let saved_dir = master_dir.with_file_name("right");
     assert!(cluster.mezzo(&["log", "backup", &backup]).expect("mezzo should run").status.success());
     cluster.kill_master().expect("the master should be killed");
     fs::rename(&master_dir, &saved_dir).expect("the rename should succeed");

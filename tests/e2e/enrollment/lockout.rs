@@ -171,8 +171,8 @@ fn removal_survives_restart_without_masters_and_restore() -> Result<()> {
     let token = cluster.token(&["agent"])?;
     let (mut agent, ann) = (cluster.join(&token)?, cluster.add_user("ann", ADMIN)?);
     let first = &mut cluster.first;
-    let [backup, work_dir] =
-        ["backup", "master"].map(|name| first.directory().join(name).display().to_string());
+    let backup = first.directory().join("backup").display().to_string();
+    let work_dir = first.master_work_dir().display().to_string();
     first.run(&["log", "backup", &backup])?;
     first.run(&["users", "rm", "ann"])?;
     for stored in [directory(first, Holder::Master)?, directory(&agent, Holder::Agent)?] {

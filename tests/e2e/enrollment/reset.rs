@@ -59,7 +59,9 @@ fn reset_stops_tasks_gracefully_and_keeps_volumes() -> Result<()> {
     reset(&mut agent, &[])?;
     assert!(!has_bridge_network(&agent)?);
     let mounts = fs::read_to_string("/proc/self/mounts")?;
-    assert!(!mounts.contains(agent.directory().to_str().unwrap()), "{mounts}");
+    for directory in ["agent", "run"].map(|name| agent.directory().join(name)) {
+        assert!(!mounts.contains(directory.to_str().unwrap()), "{mounts}");
+    }
     assert_eq!(first.rows(&["cluster", "ls"])?.len(), 1);
     assert_eq!(first.rows(&["agents"])?[0]["state"], "gone");
 

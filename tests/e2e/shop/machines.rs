@@ -52,10 +52,10 @@ impl Machines {
     /// Kills the masters with their schedulers, and deletes their data. Only the first master keeps its `/etc/mezzo`.
     pub(super) fn lose_masters(&mut self) -> Result<()> {
         self.cluster.first.kill();
-        fs::remove_dir_all(work_dir(&self.cluster.first))?;
+        fs::remove_dir_all(self.cluster.first.master_work_dir())?;
         for master in &mut self.joined_masters {
             master.kill();
-            fs::remove_dir_all(work_dir(master))?;
+            fs::remove_dir_all(master.master_work_dir())?;
             fs::remove_dir_all(master.config_dir())?;
             fs::remove_dir_all(master.directory().join("router"))?;
         }
@@ -65,7 +65,7 @@ impl Machines {
     /// Follows `docs/operations/disaster-recovery.md`: restores the first master, and joins the other masters again.
     pub(crate) fn restore_masters(&mut self, backup: &Path) -> Result<()> {
         let first = &mut self.cluster.first;
-        let work_dir = format!("--work-dir={}", work_dir(first).display());
+        let work_dir = format!("--work-dir={}", first.master_work_dir().display());
         first.run(&["log", "restore", &backup.to_string_lossy(), &work_dir])?;
         first.start(&["cluster", "init"])?;
         for master in &mut self.joined_masters {
@@ -94,8 +94,4 @@ impl Machines {
         });
         found.with_context(|| format!("{:?}", self.operator().run(&[list])))
     }
-}
-
-pub(crate) fn work_dir(master: &Machine) -> PathBuf {
-    master.directory().join("master")
 }

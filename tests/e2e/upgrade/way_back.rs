@@ -9,7 +9,6 @@ use mezzo_tests_harness::{JoinedCluster, Machine, eventually, retry};
 use super::fixture::Fixture;
 use super::release::Release;
 use super::run;
-use crate::shop::machines::work_dir;
 
 #[test]
 fn masters_return_from_a_backup_and_restart_no_task() -> Result<()> {
@@ -101,7 +100,7 @@ fn restore_masters(fixture: &mut Fixture, backup: &Path, config_copy: &Path) -> 
     }
 
     let first = fixture.machines.master(first_ip)?;
-    fs::rename(work_dir(first), first.directory().join("master-after-upgrade"))?;
+    fs::rename(first.master_work_dir(), first.directory().join("master-after-upgrade"))?;
     fs::rename(first.config_dir(), first.directory().join("etc-after-upgrade"))?;
     fs::rename(config_copy, first.config_dir())?;
     first.set_program(&previous);

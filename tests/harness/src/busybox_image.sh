@@ -13,9 +13,8 @@ mkdir -p "$work"/root/{bin,etc,root,home/app}
     cd "$work/root"
     mkdir --mode=1777 tmp
     cp /bin/busybox bin/
-    for program in $(bin/busybox --list); do
-        [ "$program" = busybox ] || ln -s busybox "bin/$program"
-    done
+    # One process for all links: starting `ln` 270 times takes longer than most tests.
+    bin/busybox --list | perl -lne '$_ eq "busybox" or symlink "busybox", "bin/$_" or die $!'
     printf 'root:x:0:0::/root:/bin/sh\napp:x:1000:1000::/home/app:/bin/sh\n' > etc/passwd
     printf 'root:x:0:\napp:x:1000:\nstaff:x:50:app\naudio:x:29:\n' > etc/group
     chown 1000:1000 home/app

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use tempfile::TempDir;
 
+use crate::directory::Directory;
 use crate::leftovers::Leftovers;
 use crate::processes::Daemon;
 use crate::timeouts::{end_of, first_line, output, scaled_timeout};
@@ -61,7 +61,7 @@ impl Default for Options {
 /// One master and one agent on loopback, with all their files under one directory. Dropping the cluster kills its
 /// processes and removes its files.
 pub struct Cluster {
-    directory: TempDir,
+    pub(crate) directory: Directory,
     options: Options,
     pub(crate) leftovers: Leftovers,
     pub(crate) master: Option<Child>,
@@ -89,15 +89,8 @@ impl Cluster {
             nix::unistd::geteuid().is_root(),
             "this test isolates tasks with cgroups and namespaces: run it as root"
         );
-        let directory = tempfile::Builder::new().prefix("mezzo-e2e-").tempdir();
-        let directory = directory.context("cannot create a temporary directory")?;
-        // Tasks of other users must be able to reach their sandboxes below this directory.
-        let mode = std::os::unix::fs::PermissionsExt::from_mode(0o755);
-        std::fs::set_permissions(directory.path(), mode)
-            .context("cannot make the cluster's directory accessible to other users")?;
-        let name = directory.path().file_name().context("the directory has no name")?;
-        let cgroup = name.to_string_lossy().into_owned();
-        let leftovers = Leftovers { directory: directory.path().to_owned(), cgroup };
+        let directory = Directory::new("mezzo-e2e-")?;
+        let leftovers = Leftovers::of(&directory);
         Ok(Cluster {
             directory,
             options,
@@ -165,7 +158,7 @@ impl Cluster {
 
     /// The master's work directory.
     pub fn master_work_dir(&self) -> PathBuf {
-        self.directory.path().join("master")
+        self.directory.masters_disk().join("master")
     }
 
     /// Sends a GET request to the master or the agent and returns the response body.
@@ -191,7 +184,7 @@ impl Cluster {
     /// Returns the `mezzo master` command with its flags, and its open log file.
     pub(crate) fn master_command(&self) -> Result<(Command, File)> {
         let port = port_of(&self.address)?;
-        let work_dir = self.path("master");
+        let work_dir = self.master_work_dir().display().to_string();
         let mut flags = vec!["--port", &port, "--work-dir", &work_dir];
         if self.options.root_submissions {
             flags.push("--root-submissions");

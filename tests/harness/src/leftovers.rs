@@ -1,6 +1,7 @@
 //! Finds and removes a cluster's processes, cgroups and pinned eBPF programs. They are matched by names unique to the
 //! cluster, so nothing else on the machine is touched.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use mezzo_agent_sys::BpfMap;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
+use crate::directory::Directory;
 use crate::timeouts::scaled_timeout;
 use crate::wait::Wait;
 
@@ -18,30 +20,38 @@ const TIMEOUT_S: u64 = 20;
 /// the command lines of its processes, and by the name of its root cgroup.
 #[derive(Debug, Clone)]
 pub(crate) struct Leftovers {
-    pub(crate) directory: PathBuf,
+    directory: PathBuf,
     pub(crate) cgroup: String,
 }
 
 impl Leftovers {
-    /// Returns the PIDs of the cluster's processes, including tasks and launcher.
+    pub(crate) fn of(directory: &Directory) -> Leftovers {
+        Leftovers { directory: directory.path().to_owned(), cgroup: directory.name() }
+    }
+
+    /// Returns the PIDs of the cluster's processes, including tasks and launcher. Leaves out
+    /// zombies, because the machine's PID 1 may take seconds to reap them.
     pub(crate) fn processes(&self) -> Vec<i32> {
-        let own_pid = i32::try_from(std::process::id()).unwrap_or(0);
-        let directory = self.directory.as_os_str().as_encoded_bytes();
-        // `mezzo-memory` is a child of the master that shares the master's address space, and so has the same command
-        // line. It exits when the master does, so it is not listed.
-        let is_memory_helper = |pid: &i32| {
-            let name = std::fs::read_to_string(format!("/proc/{pid}/comm"));
-            name.is_ok_and(|name| name.trim_end() == "mezzo-memory")
-        };
-        let is_in_cluster = |pid: &i32| {
-            let groups = std::fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
-            let command = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-            groups.split(['/', '\n']).any(|part| part.trim_end_matches("-revocable") == self.cgroup)
-                || command.windows(directory.len()).any(|window| window == directory)
-        };
+        let mut pids = BTreeSet::new();
+        for root in self.roots() {
+            collect_members(&root, &mut pids);
+        }
+
         let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-        let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-        pids.filter(|pid| *pid != own_pid && !is_memory_helper(pid)).filter(is_in_cluster).collect()
+        let all = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+        pids.extend(all.filter(|pid| self.is_in_command_line(*pid)));
+
+        pids.remove(&std::process::id().cast_signed());
+        pids.into_iter().collect()
+    }
+
+    fn is_in_command_line(&self, pid: i32) -> bool {
+        let read = |name| std::fs::read(format!("/proc/{pid}/{name}")).unwrap_or_default();
+        let command = read("cmdline");
+        // `mezzo-memory` shares the master's address space, and so its command line. It exits when
+        // the master does.
+        String::from_utf8_lossy(&command).contains(&*self.directory.to_string_lossy())
+            && read("comm") != b"mezzo-memory\n"
     }
 
     /// Returns the cluster's root cgroups in every hierarchy where they exist.
@@ -101,6 +111,18 @@ impl Leftovers {
     /// Returns the directory in which the agent pins its eBPF programs and maps.
     pub(crate) fn pin_dir(&self) -> PathBuf {
         Path::new("/sys/fs/bpf/mezzo").join(self.cgroup.replace('_', "__").replace('.', "_d"))
+    }
+}
+
+/// Adds the processes of a cgroup tree to `pids`.
+fn collect_members(group: &Path, pids: &mut BTreeSet<i32>) {
+    let members = std::fs::read_to_string(group.join("cgroup.procs")).unwrap_or_default();
+    // A process of another PID namespace is listed as 0, which `kill` takes for a process group.
+    pids.extend(members.lines().filter_map(|line| line.parse().ok()).filter(|pid: &i32| *pid > 0));
+
+    let entries = std::fs::read_dir(group).into_iter().flatten().flatten();
+    for entry in entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())) {
+        collect_members(&entry.path(), pids);
     }
 }
 

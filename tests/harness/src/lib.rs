@@ -1,6 +1,7 @@
 //! A cluster of real processes for tests and benches: [`Cluster`].
 
 mod cluster;
+mod directory;
 mod disk;
 mod https;
 mod java;

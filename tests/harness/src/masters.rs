@@ -8,16 +8,16 @@ use std::process::{Child, Command, Output, Stdio};
 use anyhow::{Context, Result, anyhow, bail};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use tempfile::TempDir;
 use tokio::net::TcpSocket;
 
 use crate::cluster::{binary, http_get};
+use crate::directory::Directory;
 use crate::timeouts::{end_of, first_line, output};
 use crate::wait::eventually;
 
 /// Masters by index, each with a fixed address and directory. On drop, they are killed and their files removed.
 pub struct Masters {
-    directory: TempDir,
+    directory: Directory,
     addresses: Vec<String>,
     _reserved_ports: Vec<TcpSocket>,
     running: Vec<Option<Child>>,
@@ -38,7 +38,7 @@ pub fn reserve_port() -> std::io::Result<TcpSocket> {
 impl Masters {
     /// Chooses addresses and directories for `count` masters without starting them.
     pub fn prepare(count: usize) -> Result<Self> {
-        let directory = tempfile::Builder::new().prefix("mezzo-masters-").tempdir();
+        let directory = Directory::new("mezzo-masters-")?;
         let reserved_ports =
             (0..count).map(|_| reserve_port()).collect::<std::io::Result<Vec<_>>>()?;
         let addresses = reserved_ports
@@ -46,7 +46,6 @@ impl Masters {
             .map(|socket| Ok(socket.local_addr()?.to_string()))
             .collect::<std::io::Result<_>>()?;
         let running = (0..count).map(|_| None).collect();
-        let directory = directory.context("cannot create a temporary directory")?;
         Ok(Self {
             directory,
             addresses,
@@ -90,7 +89,7 @@ impl Masters {
     }
 
     pub fn work_dir(&self, index: usize) -> PathBuf {
-        self.directory.path().join(format!("master-{index}"))
+        self.directory.masters_disk().join(format!("master-{index}"))
     }
 
     pub fn pid(&self, index: usize) -> Option<i32> {

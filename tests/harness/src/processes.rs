@@ -129,10 +129,9 @@ impl Cluster {
             .collect();
         let groups = self.leftovers.containers();
         leaks.extend(groups.iter().map(|group| format!("control group {}", group.display())));
-        let directory = self.directory().display().to_string();
-        let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap_or_default();
-        let mounts = mounts.lines().filter(|line| line.contains(&directory));
-        leaks.extend(mounts.map(|line| format!("mount {line}")));
+        let mut mounts = self.directory.mounts();
+        mounts.retain(|point| *point != self.directory.masters_disk());
+        leaks.extend(mounts.iter().map(|point| format!("mount {}", point.display())));
         let exits = std::fs::read_dir(self.directory().join("run").join("exits"));
         let exits = exits.into_iter().flatten().flatten();
         leaks.extend(exits.map(|entry| format!("exit file {}", entry.path().display())));

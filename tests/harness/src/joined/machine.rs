@@ -1,10 +1,9 @@
 //! A simulated server or laptop: a network namespace with its own directories.
 
 use std::ffi::OsString;
-use std::fs::{self, File, Permissions};
+use std::fs::{self, File};
 use std::io::Write;
 use std::net::Ipv4Addr;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::Arc;
@@ -13,9 +12,9 @@ use anyhow::{Context, Result, ensure};
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 use serde_json::Value;
-use tempfile::TempDir;
 
 use crate::cluster::Options;
+use crate::directory::Directory;
 use crate::leftovers::Leftovers;
 use crate::network::Network;
 use crate::processes::{Init, inits};
@@ -29,7 +28,7 @@ pub struct Machine {
     number: usize,
     /// The `mezzo` that is installed on this machine.
     pub(super) program: PathBuf,
-    directory: TempDir,
+    directory: Directory,
     environment: Vec<(String, OsString)>,
     leftovers: Leftovers,
     /// The process of `init` or `join`, which is the parent of the daemons.
@@ -41,26 +40,22 @@ pub struct Machine {
 impl Machine {
     pub(super) fn new(network: Arc<Network>, number: usize, program: PathBuf) -> Result<Self> {
         network.host(number).run(|| ip("route add default dev wire"))?;
-        let directory = tempfile::Builder::new().prefix("mezzo-e2e-").tempdir()?;
+        let directory = Directory::new("mezzo-e2e-")?;
         let root = directory.path();
-        // Tasks of other users must be able to reach their sandboxes.
-        fs::set_permissions(root, Permissions::from_mode(0o755))?;
-        let cgroup = root.file_name().context("the directory has no name")?;
         let environment: [(&str, OsString); 10] = [
             ("HOME", root.into()),
             ("MEZZO_CONTEXTS_FILE", root.join("contexts.yaml").into()),
             ("MEZZO_CONFIG_DIR", root.join("etc").into()),
-            ("MEZZO_MASTER_WORK_DIR", root.join("master").into()),
+            ("MEZZO_MASTER_WORK_DIR", master_work_dir(&directory).into()),
             ("MEZZO_ROUTER_WORK_DIR", root.join("router").into()),
             ("MEZZO_WORK_DIR", root.join("agent").into()),
             ("MEZZO_RUNTIME_DIR", root.join("run").into()),
-            ("MEZZO_CGROUPS_ROOT", cgroup.into()),
+            ("MEZZO_CGROUPS_ROOT", directory.name().into()),
             ("MEZZO_RESOURCES", Options::default().resources.into()),
             ("MEZZO_IMAGE_DISK_HEADROOM", "0".into()),
         ];
         let environment = environment.map(|(name, value)| (name.to_owned(), value)).into();
-        let cgroup = cgroup.to_string_lossy().into_owned();
-        let leftovers = Leftovers { directory: root.to_owned(), cgroup };
+        let leftovers = Leftovers::of(&directory);
         Ok(Self {
             network,
             number,
@@ -100,6 +95,10 @@ impl Machine {
     /// Returns the home directory, which also contains all other files of this machine.
     pub fn directory(&self) -> &Path {
         self.directory.path()
+    }
+
+    pub fn master_work_dir(&self) -> PathBuf {
+        master_work_dir(&self.directory)
     }
 
     /// Returns this machine's `/etc/mezzo`.
@@ -325,6 +324,10 @@ impl Machine {
         command.stdin(stdin).stdout(stdout).stderr(stderr);
         self.host().run(|| command.spawn()).context("cannot run mezzo")
     }
+}
+
+fn master_work_dir(directory: &Directory) -> PathBuf {
+    directory.masters_disk().join("master")
 }
 
 fn stdout_of(arguments: &[&str], output: Output) -> Result<String> {
