@@ -2,14 +2,14 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use mezzo_sdk::v1::{self, TaskState, TaskStatus};
 use mezzo_sdk::{
     CallError, Calls, Event, Events, Framework, OfferCapacity, Pod, Scheduler, Task, is_terminal,
     operation,
 };
-use mezzo_tests_harness::{Cluster, scaled_timeout};
+use mezzo_tests_harness::{Cluster, Wait, scaled_timeout};
 
 const TIMEOUT_S: u64 = 120;
 /// Polling interval for conditions that no event signals.
@@ -30,6 +30,8 @@ pub(crate) struct Probe {
     waiting: Vec<Task>,
     waiting_pod: Option<Pod>,
     waiting_operations: Vec<v1::offer::Operation>,
+    /// True if the probe has declined an offer since its last REVIVE.
+    has_declined: bool,
     /// The launched pods, by id.
     pods: BTreeMap<String, v1::ExecutorInfo>,
     /// The `max_completion_time` of each task, by task id.
@@ -75,6 +77,7 @@ impl Probe {
             waiting: Vec::new(),
             waiting_pod: None,
             waiting_operations: Vec::new(),
+            has_declined: false,
             pods: BTreeMap::new(),
             completion_limits: BTreeMap::new(),
             updates: BTreeMap::new(),
@@ -103,6 +106,7 @@ impl Probe {
     /// Handles events until `done` holds.
     pub(crate) async fn until(&mut self, description: &str, done: impl Fn(&Self) -> bool) {
         let run = async {
+            self.revive_for_waiting_work().await;
             while !done(self) {
                 let event = self.events.next().await.expect("the subscription should stay open");
                 self.handle_event(event).await;
@@ -120,6 +124,7 @@ impl Probe {
     /// Handles events while polling `done`, for a condition that no event signals.
     pub(crate) async fn until_seen(&mut self, description: &str, done: impl Fn() -> bool) {
         let run = async {
+            self.revive_for_waiting_work().await;
             while !done() {
                 // The timeout loses no event, because `events.next()` is cancel-safe.
                 let event = tokio::time::timeout(POLL_INTERVAL, self.events.next()).await;
@@ -131,6 +136,21 @@ impl Probe {
         let result = tokio::time::timeout(scaled_timeout(TIMEOUT_S), run).await;
         let (waited, updates) = (scaled_timeout(TIMEOUT_S).as_secs(), &self.updates);
         assert!(result.is_ok(), "waited {waited} s for {description}; updates: {updates:#?}");
+    }
+
+    /// Asks for the declined resources again, which the master would otherwise withhold for 5 s.
+    async fn revive_for_waiting_work(&mut self) {
+        let has_work = !self.waiting.is_empty()
+            || self.waiting_pod.is_some()
+            || !self.waiting_operations.is_empty();
+        if !has_work || !self.has_declined {
+            return;
+        }
+
+        match self.calls.revive(Vec::new()).await {
+            Ok(()) | Err(CallError::Disconnected { .. }) => self.has_declined = false,
+            Err(error) => panic!("the master did not accept the call: {error}"),
+        }
     }
 
     async fn handle_event(&mut self, event: Event) {
@@ -185,6 +205,7 @@ impl Probe {
                 task.max_completion_time =
                     self.completion_limits.get(&task.task_id.value).map(duration);
             }
+            self.has_declined |= placed.is_empty();
             match self.calls.launch(offer, placed).await {
                 Ok(()) => {}
                 // The offer came from a master that has since exited. A retry is safe, because no test stops a master
@@ -220,16 +241,22 @@ impl Probe {
         self.until_ended(&id).await
     }
 
-    /// Runs a task after a daemon restart. The first offers may be stale, so this launches the task again if it ends
-    /// with TASK_DROPPED.
+    /// Waits until the cluster accepts a task again after a fault, and runs that task. Until then,
+    /// a launch ends with TASK_DROPPED: the offer is stale, or the agent has not yet noticed that
+    /// its disk has room.
     pub(crate) async fn run_on_new_offers(&mut self, name: &str, command: &str) -> TaskStatus {
-        for attempt in 0..10 {
-            let status = self.run(task(&format!("{name}-{attempt}")).shell(command)).await;
+        let deadline = Instant::now() + Wait::default().timeout;
+        let mut number = 0;
+        loop {
+            let status = self.run(task(&format!("{name}-{number}")).shell(command)).await;
             if status.state() != TaskState::TaskDropped {
                 return status;
             }
+
+            assert!(Instant::now() < deadline, "the cluster still drops {name}: {status:#?}");
+            number += 1;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
-        panic!("task {name} was dropped in all ten attempts: {:#?}", self.updates);
     }
 
     pub(crate) async fn until_ended(&mut self, id: &str) -> TaskStatus {
