@@ -38,7 +38,7 @@ fn only_permitted_authors_give_the_current_client_password_to_an_app() -> Result
     deny_passwords_to_eve(&agent, 1)?;
     create_service(&cluster.first)?;
 
-    let create = format!("app create web {REFERENCES} --wait -- sleep 3600");
+    let create = format!("app create web {REFERENCES} --min-healthy-time 0 --wait -- sleep 3600");
     ann.run(&words(&create))?;
     assert_eq!(ann.run(&words(&print_command(&ann)?))?, "main-0.db.services.mesos\nsesame-one\n");
     assert_contains(&bob.error_of(&words(&create))?, "--set role=bank");

@@ -57,7 +57,8 @@ fn changed_file_is_deployed_and_rolled_back() {
     let expect_log =
         |text: &str| wait(text, || (fs::read_to_string(&log).ok()? == text).then_some(()));
     let first = file("{{ MARATHON_APP_ID }};");
-    fixture.cli(&format!("app create web {first} --wait -- cat conf >> {log}; exec sleep 1000"));
+    let script = format!("cat conf >> {log}; exec sleep 1000");
+    fixture.cli(&format!("app create web {first} --min-healthy-time 0 --wait -- {script}"));
     expect_log("/web;");
     assert_contains(&fixture.cli(&format!("app update web {first}")), "unchanged");
     fixture.cli(&format!("app update web {} --wait", file("second;")));
