@@ -40,14 +40,15 @@ fn start_client(fixture: &Fixture, name: &str, flags: &[&str], lookup: &str) -> 
 
 /// Waits for further lookups of each client, and checks that no lookup has ever failed.
 fn expect_lookups(files: &[String]) {
-    for file in files {
-        let count = || {
-            let results = fs::read_to_string(file).expect("the file should exist");
-            assert!(!results.contains("failed"), "{file}: {results}");
-            results.lines().count()
-        };
-        let before = count();
-        wait("further lookups", || (count() >= before + 2).then_some(()));
+    let count = |file: &String| {
+        let results = fs::read_to_string(file).expect("the file should exist");
+        assert!(!results.contains("failed"), "{file}: {results}");
+        results.lines().count()
+    };
+
+    let counts_before = Vec::from_iter(files.iter().map(count));
+    for (file, before) in files.iter().zip(counts_before) {
+        wait("further lookups", || (count(file) >= before + 2).then_some(()));
     }
 }
 
@@ -77,8 +78,16 @@ fn agent_restart_fails_no_lookup_even_without_a_master() -> Result<()> {
         fixture.cluster.start_agent_alone()?;
         expect_lookups(&files);
     }
+    Ok(())
+}
+
+#[test]
+fn launcher_closes_the_sockets_if_the_agent_stays_away() -> Result<()> {
+    let mut fixture = Fixture::start(&[SUBNET]);
+    expect_lookups(&[start_client(&fixture, "host", &[], GLIBC_LOOKUP)]);
 
     fixture.cluster.kill_agent()?;
+    assert!(UdpSocket::bind("127.0.53.1:53").is_err(), "the launcher should hold the socket");
     wait("the launcher to close the sockets", || UdpSocket::bind("127.0.53.1:53").ok());
     Ok(())
 }
