@@ -8,6 +8,7 @@ use mezzo_sdk::v1::TaskState;
 use mezzo_sdk::v1::task_status::{Reason, Source};
 use mezzo_tests_harness::{Cluster, Options, assert_becomes};
 
+use super::sandbox::sandboxes;
 use crate::framework::{Probe, task};
 
 /// Runs 200 tasks at once. Each must finish exactly once, have its own cgroups, namespaces and sandbox, and leave only
@@ -16,7 +17,8 @@ use crate::framework::{Probe, task};
 async fn two_hundred_isolated_tasks_each_finish_once() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
-    const PRINT_ISOLATION: &str = "for n in pid mnt ipc uts; do readlink /proc/self/ns/$n; done; \
+    const PRINT_ISOLATION: &str = "readlink /proc/self/ns/pid /proc/self/ns/mnt \
+                         /proc/self/ns/ipc /proc/self/ns/uts; \
                          grep -o '[^/]*$' /proc/self/cgroup | sort -u | tail -1; pwd";
     for n in 0..200 {
         probe.launch(task(&format!("t.{n}")).shell(PRINT_ISOLATION));
@@ -46,8 +48,9 @@ async fn two_hundred_isolated_tasks_each_finish_once() {
             "task {id} has an update after its terminal state: {states:?}"
         );
         assert!(states.contains(&TaskState::TaskRunning), "{id}: {states:?}");
-        let output = cluster.mezzo(&["logs", &id]).expect("mezzo should run");
-        let output = String::from_utf8_lossy(&output.stdout).into_owned();
+        let sandbox = sandboxes(&cluster, &id).pop().expect("the task should have a sandbox");
+        let output =
+            std::fs::read_to_string(sandbox.join("stdout")).expect("the log should be readable");
         let lines: Vec<_> = output.lines().map(str::to_owned).collect();
         assert!(lines.len() >= 6, "{id}: {output:?}");
         assert!(lines[5].contains("/runs/"), "the task should run in its sandbox: {output}");
