@@ -44,23 +44,36 @@ fn oversized_request_does_not_crash_master() {
 
 #[test]
 fn lists_disconnected_frameworks_of_maximum_size() {
+    // The list exceeds 4 MiB, the default limit of a gRPC message.
+    check_list_of_large_frameworks(100, 100);
+}
+
+/// Subscribes and disconnects `subscribed` frameworks, of which the master must list `kept`.
+fn check_list_of_large_frameworks(subscribed: usize, kept: usize) {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     // Use a framework name of nearly the maximum size, to make the master's list of frameworks as large as possible.
     let name = "n".repeat(65_000);
-    for _ in 0..1_010 {
+    for _ in 0..subscribed {
         let body = subscribe_body(&name, 31_536_000);
         request(&cluster, "POST", SCHEDULER, &[JSON], body.as_bytes()).record();
     }
     let disconnected = |cluster: &Cluster| {
         let count = cluster.master_metric("master/frameworks_disconnected").ok()?;
-        (count == 1000.0).then_some(())
+        (count == kept as f64).then_some(())
     };
     cluster
-        .wait("the number of disconnected frameworks to drop to the limit", disconnected)
-        .expect("1000 frameworks should remain");
+        .wait("the expected number of disconnected frameworks", disconnected)
+        .expect("the frameworks should remain");
     let output = cluster.mezzo(&["frameworks", "--output", "json"]).expect("mezzo should run");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let frameworks: serde_json::Value =
         serde_json::from_slice(&output.stdout).expect("the JSON should parse");
-    assert_eq!(frameworks.as_array().map(Vec::len), Some(1000));
+    assert_eq!(frameworks.as_array().map(Vec::len), Some(kept));
+}
+
+mod stress {
+    #[test]
+    fn lists_maximum_number_of_disconnected_frameworks_of_maximum_size() {
+        super::check_list_of_large_frameworks(1010, 1000);
+    }
 }

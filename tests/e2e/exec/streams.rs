@@ -31,14 +31,20 @@ fn terminal_passes_window_size_interrupts_and_binary_data() {
 }
 
 #[test]
-fn gigabyte_to_slow_reader_does_not_grow_the_daemons() {
+fn output_to_slow_reader_does_not_grow_the_daemons() {
+    check_slow_reader(256);
+}
+
+/// Streams `mib` MiB to a slow reader. The size must be a multiple of `PORTION_BYTES`, and must
+/// exceed `GROWTH_KIB_MAX` by two portions to reveal a leak.
+fn check_slow_reader(mib: u64) {
     const PORTION_BYTES: u64 = 64 << 20;
     const BUFFERED_BYTES_MAX: u64 = 24 << 20;
     // The allocator keeps freed memory for a while, so this limit only catches leaks.
     const GROWTH_KIB_MAX: u64 = 128 << 10;
     let fixture = Fixture::start("-- sleep 1000");
-    let writer = "echo $$ > pid; exec dd if=/dev/zero bs=1M count=1024";
-    let mut client = fixture.spawn(&["exec", "box", "sh", "-c", writer], Stdio::null());
+    let writer = format!("echo $$ > pid; exec dd if=/dev/zero bs=1M count={mib}");
+    let mut client = fixture.spawn(&["exec", "box", "sh", "-c", &writer], Stdio::null());
     let written_bytes = || -> u64 {
         let counter = "sed -n 's/wchar: //p' /proc/$(cat pid)/io";
         succeeded(&fixture.pipe(b"", &["exec", "box", "sh", "-c", counter]))
@@ -54,7 +60,7 @@ fn gigabyte_to_slow_reader_does_not_grow_the_daemons() {
     };
 
     let (mut total, before) = (read(1), memory());
-    for _ in 0..(1 << 30) / PORTION_BYTES {
+    for _ in 0..(mib << 20) / PORTION_BYTES {
         // The pause makes the reader slow. Without backpressure, the output would pile up during it.
         std::thread::sleep(Duration::from_millis(200));
         let buffered = written_bytes().saturating_sub(total);
@@ -68,7 +74,7 @@ fn gigabyte_to_slow_reader_does_not_grow_the_daemons() {
         total += read(PORTION_BYTES);
     }
     succeeded(&output_of(client).expect("mezzo should end"));
-    assert_eq!(total, 1 << 30);
+    assert_eq!(total, mib << 20);
 }
 
 #[test]
@@ -76,4 +82,11 @@ fn input_of_a_terminal_can_end_within_a_line() {
     let fixture = Fixture::start("-- sleep 1000");
     let output = fixture.pipe(b"abc", &["exec", "-it", "box", "grep", "-q", "abc"]);
     assert!(output.status.success(), "{output:?}");
+}
+
+mod stress {
+    #[test]
+    fn gigabyte_to_slow_reader_does_not_grow_the_daemons() {
+        super::check_slow_reader(1024);
+    }
 }
