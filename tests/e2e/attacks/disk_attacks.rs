@@ -1,20 +1,15 @@
 //! A task keeps the agent's disk full. The agent must stay up, start again, and kill that task on request.
 
 use std::path::Path;
-use std::time::Duration;
 
 use mezzo_sdk::v1::TaskState;
-use mezzo_sdk::{Framework, Image, Task};
+use mezzo_sdk::{Image, Task};
 use mezzo_tests_harness::{Cluster, Disk, Options, Registry};
 
 use crate::disks::faults::{
     SMALL_DISK_MIB, assert_expected_exit, create_go_file, script_until_go_file,
 };
 use crate::framework::{Probe, task};
-
-/// Size of each `FrameworkInfo`, and the number of updates that exceeds the store's queue of 128 MiB.
-const NAME_BYTES: usize = 60_000;
-const UPDATES: usize = 2500;
 
 /// A cluster with a harmless task `runs`, and a task `fills` that takes all space on the agent's disk.
 struct Attack {
@@ -75,23 +70,6 @@ impl Attack {
     }
 }
 
-/// The attack: the framework causes checkpoint writes until the store's queue in memory overflows.
-#[tokio::test]
-async fn agent_survives_framework_updates_on_a_full_disk() {
-    let fill = "while :; do cat /dev/zero >> fill; sleep 0.01; done 2>&-";
-    let mut attack = Attack::start(task("fills").shell(fill)).await;
-    attack.until_agent_shows("/health", "new work is rejected").await;
-    for number in 1..=UPDATES {
-        let name = format!("update {number} {}", "x".repeat(NAME_BYTES));
-        let framework = Framework::new(name, "root").failover_timeout(Duration::from_secs(600));
-        let updated = attack.probe.calls.update_framework(framework, Vec::new(), None).await;
-        updated.expect("the master should accept the update");
-    }
-    attack.until_agent_shows("/state", &format!("update {UPDATES} ")).await;
-    attack.until_agent_shows("/health", "is full").await;
-    attack.restart_and_kill().await;
-}
-
 /// The attack: a task takes all inodes, which RocksDB needs to open the agent's store and the image store. The files are
 /// in the task's image, so the agent must remove them although it cannot open the image store.
 #[tokio::test]
@@ -130,4 +108,36 @@ fn new_agent_restarts_after_it_registered_on_a_full_disk() -> anyhow::Result<()>
     })?;
     cluster.kill_agent()?;
     cluster.start_agent_alone()
+}
+
+mod stress {
+    use std::time::Duration;
+
+    use mezzo_sdk::Framework;
+
+    use super::Attack;
+    use crate::framework::task;
+
+    /// Size of each `FrameworkInfo`, and the number of updates that exceeds the store's queue of
+    /// 128 MiB.
+    const NAME_BYTES: usize = 60_000;
+    const UPDATES: usize = 2500;
+
+    /// The attack: the framework causes checkpoint writes until the store's queue in memory
+    /// overflows.
+    #[tokio::test]
+    async fn agent_survives_framework_updates_on_a_full_disk() {
+        let fill = "while :; do cat /dev/zero >> fill; sleep 0.01; done 2>&-";
+        let mut attack = Attack::start(task("fills").shell(fill)).await;
+        attack.until_agent_shows("/health", "new work is rejected").await;
+        for number in 1..=UPDATES {
+            let name = format!("update {number} {}", "x".repeat(NAME_BYTES));
+            let framework = Framework::new(name, "root").failover_timeout(Duration::from_secs(600));
+            let updated = attack.probe.calls.update_framework(framework, Vec::new(), None).await;
+            updated.expect("the master should accept the update");
+        }
+        attack.until_agent_shows("/state", &format!("update {UPDATES} ")).await;
+        attack.until_agent_shows("/health", "is full").await;
+        attack.restart_and_kill().await;
+    }
 }

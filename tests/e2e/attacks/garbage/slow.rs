@@ -65,16 +65,6 @@ async fn slow_and_silent_clients_time_out() {
                 .expect("the bytes should be sent");
             read_to_end(&mut stream);
         }));
-        peers.push(tokio::task::spawn_blocking(move || {
-            let slow_body_address = address.clone();
-            let mut stream = connect(&slow_body_address);
-            let request = HEAD.replace("/api/v1/scheduler", "/api/v1");
-            write!(stream, "{request}Content-Length: 1000\r\n\r\n{{")
-                .expect("the request should be sent");
-            let response = String::from_utf8_lossy(&read_to_end(&mut stream)).into_owned();
-            assert!(response.starts_with("HTTP/1.1 408 "), "{response:?}");
-            assert!(response.contains("1 bytes arrived"), "{response:?}");
-        }));
     }
     check_service(&mut probe, "during", 5).await;
     for peer in peers {
@@ -168,4 +158,39 @@ async fn disconnects_slow_event_reader_with_reason() {
     // The allowed memory growth covers the framework's event queue in the master, the calls that caused those events,
     // and freed memory that the allocator keeps.
     baseline.check_memory(160 * 1024 * 1024);
+}
+
+mod stress {
+    use std::io::Write;
+
+    use mezzo_tests_harness::{Cluster, Options};
+
+    use super::{Baseline, HEAD, Probe, check_service, connect, read_to_end};
+
+    /// The timeout for a body is 30 s, and no flag changes it.
+    #[tokio::test]
+    async fn incomplete_body_times_out() {
+        let cluster = Cluster::start(Options::default()).expect("the cluster should start");
+        let mut probe = Probe::connect(&cluster).await;
+        check_service(&mut probe, "before", 1).await;
+        let baseline = Baseline::of(&cluster);
+
+        let request = HEAD.replace("/api/v1/scheduler", "/api/v1");
+        let mut peers = Vec::new();
+        for address in [cluster.address(), cluster.agent_address()] {
+            let mut stream = connect(address);
+            write!(stream, "{request}Content-Length: 1000\r\n\r\n{{")
+                .expect("the request should be sent");
+            peers.push(tokio::task::spawn_blocking(move || read_to_end(&mut stream)));
+        }
+        check_service(&mut probe, "during", 5).await;
+
+        for peer in peers {
+            let response = peer.await.expect("the slow client should not panic");
+            let response = String::from_utf8_lossy(&response);
+            assert!(response.starts_with("HTTP/1.1 408 "), "{response:?}");
+            assert!(response.contains("1 bytes arrived"), "{response:?}");
+        }
+        baseline.await_files(0);
+    }
 }
