@@ -10,7 +10,7 @@ use crate::{chaos, host};
 pub struct Options {
     #[command(flatten)]
     pub chaos: chaos::Options,
-    /// Number of outages [default: 44, which covers every kind]
+    /// Number of outages [default: 44; the first 17 cover every kind]
     #[arg(long)]
     pub count: Option<u32>,
 }

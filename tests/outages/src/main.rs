@@ -35,7 +35,7 @@ struct Arguments {
     #[command(flatten)]
     harness: Harness,
 
-    /// Number of outages; each round of 44 covers all kinds
+    /// Number of outages; a round has 44, and the first 17 cover all kinds
     #[arg(long, default_value_t = outages_per_round())]
     count: usize,
 }

@@ -77,17 +77,28 @@ pub struct Step {
     pub follower_offset: usize,
 }
 
-/// An endless schedule of outages, generated one round at a time.
+/// An endless schedule of outages, generated one round at a time. The first round begins with one
+/// outage of each kind, so that a short run covers all kinds.
 #[derive(Debug)]
 pub struct Schedule {
     random: Random,
-    /// The outages that remain in the current round.
+    /// The outages that remain in the current round. The next outage is at the end.
     remaining: Vec<Outage>,
 }
 
 impl Schedule {
     pub fn new(seed: u64) -> Self {
-        Schedule { random: Random::new(seed, 0), remaining: Vec::new() }
+        let mut random = Random::new(seed, 0);
+        let mut kinds = ROUND.map(|(outage, _)| outage);
+        random.shuffle(&mut kinds);
+
+        let repetitions =
+            ROUND.iter().flat_map(|(outage, count)| std::iter::repeat_n(*outage, *count - 1));
+        let mut remaining = Vec::from_iter(repetitions);
+        random.shuffle(&mut remaining);
+
+        remaining.extend(kinds);
+        Schedule { random, remaining }
     }
 }
 
@@ -128,6 +139,15 @@ pub const fn outages_per_round() -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// `tests/short_run.rs` runs 17 outages.
+    #[test]
+    fn first_17_outages_cover_all_kinds() {
+        let outages = Vec::from_iter(Schedule::new(3).take(17).map(|step| step.outage));
+        for (outage, _) in ROUND {
+            assert!(outages.contains(&outage), "{outage:?} is not among {outages:?}");
+        }
+    }
 
     #[test]
     fn schedule_is_deterministic_and_each_round_covers_all_outages() {
