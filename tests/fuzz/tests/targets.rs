@@ -1,4 +1,5 @@
-//! Runs each `cargo fuzz` target for a few seconds. CI uses a fixed seed, and the suite `seeds` a random seed.
+//! Runs each `cargo fuzz` target briefly. CI uses a fixed seed. The suite `seeds` runs more inputs
+//! of that seed, and also a random seed.
 //!
 //! `MEZZO_FUZZ_SEED=… cargo test -p mezzo-tests-fuzz` repeats a run. A failing input is saved to a file for
 //! `cargo fuzz run --fuzz-dir libfuzzer TARGET FILE`.
@@ -15,7 +16,8 @@ use peak_alloc::PeakAlloc;
 static MEMORY: PeakAlloc = PeakAlloc;
 
 /// Effort per fuzz target.
-const FIXED_SEED_INPUTS: usize = 2_000;
+const FIXED_SEED_INPUTS: usize = 300;
+const MORE_INPUTS: usize = 2_000;
 const RANDOM_SEED_TIME: Duration = Duration::from_secs(3);
 
 /// Memory that a fuzz target may use per byte of input, in addition to `MEMORY_BASE`. The factor is large
@@ -29,6 +31,16 @@ const LAUNCH_MEMORY: usize = 64 * 1024 * 1024;
 #[test]
 fn targets_survive_inputs_of_fixed_seed() {
     run_all(1, FIXED_SEED_INPUTS, Duration::MAX);
+}
+
+/// Part of the suite `seeds`.
+mod more_seeds {
+    use super::*;
+
+    #[test]
+    fn targets_survive_more_inputs_of_fixed_seed() {
+        run_all(1, MORE_INPUTS, Duration::MAX);
+    }
 }
 
 #[test]

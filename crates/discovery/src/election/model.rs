@@ -396,12 +396,24 @@ impl World {
     }
 }
 
-#[test]
-fn from_any_state_a_node_with_a_complete_log_ends_up_leading() {
-    for seed in 0..500 {
+fn assert_seeds_pass(count: u64) {
+    for seed in 0..count {
         if let Err(problem) = World::new(seed).run() {
             panic!("seed {seed}: {problem}");
         }
+    }
+}
+
+#[test]
+fn from_any_state_a_node_with_a_complete_log_ends_up_leading() {
+    assert_seeds_pass(50);
+}
+
+/// Part of the suite `seeds`.
+mod more_seeds {
+    #[test]
+    fn from_any_state_a_node_with_a_complete_log_ends_up_leading() {
+        super::assert_seeds_pass(500);
     }
 }
 
@@ -411,7 +423,7 @@ fn finds_deadlock_if_contenders_keep_their_position() {
         let world = World { keeps_positions: true, ..World::new(*seed) };
         world.run().is_err()
     });
-    assert!(stuck.count() >= 5, "a first node whose log is behind blocks the others");
+    assert_eq!(stuck.take(5).count(), 5, "a first node whose log is behind blocks the others");
 }
 
 #[test]

@@ -12,11 +12,6 @@ fn assert_passes(seed: u64) {
     }
 }
 
-#[test]
-fn fixed_seeds_pass() {
-    (0..50).for_each(assert_passes);
-}
-
 /// Part of the suite `seeds`.
 mod thousand_seeds {
     #[test]
@@ -44,13 +39,17 @@ fn same_seed_gives_same_trace() {
     }
 }
 
-/// A run in which nothing competes always passes.
+/// Also checks that the roles compete, because a run in which nothing competes always passes.
 #[test]
-fn runs_evict_and_rescind_after_the_faults() {
+fn fixed_seeds_pass_and_evict_after_the_faults() {
     let mut calm = String::new();
     for seed in 0..20 {
-        let trace = run(seed, STEPS, true).trace;
-        let text = trace.full_text().unwrap_or_default();
+        let outcome = run(seed, STEPS, true);
+        if let Some(report) = outcome.report() {
+            panic!("{report}");
+        }
+
+        let text = outcome.trace.full_text().unwrap_or_default();
         calm.push_str(text.split_once("fault injection has ended").unwrap().1);
     }
     for fragment in ["CONTAINER_PREEMPTED", "framework 0 < RESCIND", "PutOperations", "sends Drain"]

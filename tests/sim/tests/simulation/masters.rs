@@ -8,7 +8,7 @@ use mezzo_tests_sim::masters::{Disks, run};
 use mezzo_tests_sim::{Outcome, STEPS, fresh_seeds};
 
 /// Number of fixed seeds, which every test run simulates.
-const FIXED_SEEDS: u64 = 100;
+const FIXED_SEEDS: u64 = 40;
 /// Time budget for seeds that are derived from the clock, and so differ in every test run.
 const FRESH_TIME: Duration = Duration::from_secs(20);
 
@@ -20,13 +20,34 @@ fn assert_passes(seed: u64) -> Outcome {
     outcome
 }
 
-#[test]
-fn fixed_seeds_pass() {
-    let work = (0..FIXED_SEEDS).map(|seed| assert_passes(seed).work).sum::<u64>();
-    assert!(
-        work > 50 * FIXED_SEEDS,
-        "clients received only {work} responses in {FIXED_SEEDS} runs"
-    );
+fn assert_enough_work(work: u64, runs: u64) {
+    assert!(work > 50 * runs, "clients received only {work} responses in {runs} runs");
+}
+
+/// Checks that the simulated disks behave like real RocksDB: the same seed must give the same trace
+/// on both.
+fn assert_same_trace_on_rocksdb(seed: u64) {
+    let outcomes = [Disks::Healthy, Disks::Real].map(|disks| run(seed, STEPS, true, disks));
+    deterministic::check_same_trace(&outcomes).unwrap_or_else(|difference| panic!("{difference}"));
+}
+
+/// Part of the suite `seeds`.
+mod more_seeds {
+    use super::*;
+
+    #[test]
+    fn fixed_seeds_pass() {
+        const SEEDS: u64 = 100;
+        let work = (0..SEEDS).map(|seed| assert_passes(seed).work).sum();
+        assert_enough_work(work, SEEDS);
+    }
+
+    #[test]
+    fn simulated_disks_and_rocksdb_give_same_trace() {
+        for seed in 0..5 {
+            assert_same_trace_on_rocksdb(seed);
+        }
+    }
 }
 
 #[test]
@@ -44,20 +65,21 @@ fn same_seed_gives_same_trace() {
     }
 }
 
-/// Checks that the simulated disks behave like real RocksDB: the same seed must give the same trace on both.
 #[test]
 fn simulated_disks_and_rocksdb_give_same_trace() {
-    for seed in 0..5 {
-        let outcomes = [Disks::Healthy, Disks::Real].map(|disks| run(seed, STEPS, true, disks));
-        deterministic::check_same_trace(&outcomes)
-            .unwrap_or_else(|difference| panic!("{difference}"));
-    }
+    assert_same_trace_on_rocksdb(0);
 }
 
-/// Checks that the runs exercise faults and do real work, because a run that exercises nothing always passes.
+/// Also checks that the runs exercise faults and do real work, because a run that exercises nothing
+/// always passes.
 #[test]
-fn runs_cover_expected_faults_and_outcomes() {
-    let runs = Vec::from_iter((0..40).map(|seed| run(seed, STEPS, true, Disks::Faulty)));
+fn fixed_seeds_pass_and_cover_expected_faults() {
+    let runs = Vec::from_iter((0..FIXED_SEEDS).map(|seed| run(seed, STEPS, true, Disks::Faulty)));
+    if let Some(report) = runs.iter().find_map(|run| run.report()) {
+        panic!("{report}");
+    }
+
+    assert_enough_work(runs.iter().map(|run| run.work).sum(), FIXED_SEEDS);
     let traces = runs.iter().filter_map(|run| run.trace.full_text()).collect::<String>();
     let expected = [
         "loses its power, 0 unsynced",

@@ -5,7 +5,7 @@ use std::time::Duration;
 use mezzo_tests_sim::{STEPS, fresh_seeds, invariants::deterministic, run, suspicions};
 
 /// Number of fixed seeds, which every test run simulates.
-const FIXED_SEEDS: u64 = 300;
+const FIXED_SEEDS: u64 = 60;
 /// Time budget for seeds that are derived from the clock, and so differ in every test run.
 const FRESH_TIME: Duration = Duration::from_secs(40);
 
@@ -15,9 +15,25 @@ fn assert_passes(seed: u64) {
     }
 }
 
-#[test]
-fn fixed_seeds_pass() {
-    (0..FIXED_SEEDS).for_each(assert_passes);
+fn assert_suspicions_are_invisible(seed_count: u64) {
+    for seed in 0..seed_count {
+        suspicions::check_invisible(seed).unwrap_or_else(|difference| panic!("{difference}"));
+    }
+}
+
+/// Part of the suite `seeds`.
+mod more_seeds {
+    #[test]
+    fn fixed_seeds_pass() {
+        for seed in 0..300 {
+            super::assert_passes(seed);
+        }
+    }
+
+    #[test]
+    fn suspicions_change_nothing_for_mesos_frameworks() {
+        super::assert_suspicions_are_invisible(20);
+    }
 }
 
 #[test]
@@ -37,15 +53,18 @@ fn same_seed_gives_same_trace() {
 
 #[test]
 fn suspicions_change_nothing_for_mesos_frameworks() {
-    for seed in 0..20 {
-        suspicions::check_invisible(seed).unwrap_or_else(|difference| panic!("{difference}"));
-    }
+    assert_suspicions_are_invisible(5);
 }
 
-/// Checks that the runs exercise faults and do real work, because a run that exercises nothing always passes.
+/// Also checks that the runs exercise faults and do real work, because a run that exercises nothing
+/// always passes.
 #[test]
-fn runs_cover_expected_faults_and_outcomes() {
-    let runs = Vec::from_iter((0..60).map(|seed| run(seed, STEPS, true)));
+fn fixed_seeds_pass_and_cover_expected_faults() {
+    let runs = Vec::from_iter((0..FIXED_SEEDS).map(|seed| run(seed, STEPS, true)));
+    if let Some(report) = runs.iter().find_map(|run| run.report()) {
+        panic!("{report}");
+    }
+
     let launches = runs.iter().map(|run| run.work).sum::<u64>();
     assert!(launches > 200, "only {launches} launches in {} runs", runs.len());
     let traces = runs.iter().filter_map(|run| run.trace.full_text()).collect::<String>();

@@ -16,13 +16,21 @@ const AGENTS: usize = 3;
 const ACTIONS: usize = 16;
 
 #[test]
-fn promises_hold_for_seeds_0_to_499() {
-    simulate_all(0..500);
+fn promises_hold_for_seeds_0_to_99() {
+    simulate_all(0..100);
 }
 
-#[test]
-fn promises_hold_for_seeds_500_to_999() {
-    simulate_all(500..1000);
+/// Part of the suite `seeds`.
+mod thousand_seeds {
+    #[test]
+    fn promises_hold_for_seeds_0_to_499() {
+        super::simulate_all(0..500);
+    }
+
+    #[test]
+    fn promises_hold_for_seeds_500_to_999() {
+        super::simulate_all(500..1000);
+    }
 }
 
 #[test]

@@ -20,7 +20,7 @@ const REGRESSIONS: [u64; 6] = [68, 236, 396, 713, 880, 931];
 
 #[test]
 fn invariants_hold_and_service_converges() {
-    run_all((0..16).chain((FIRST_MACHINE_SEED..).take(8)).chain(REGRESSIONS));
+    run_all((0..4).chain((FIRST_MACHINE_SEED..).take(4)).chain(REGRESSIONS));
 }
 
 /// The suite `seeds`.
