@@ -150,7 +150,7 @@ mod tests {
         assert!(matches!(error, DetectError::NoSrv { .. }) && !error.is_temporary(), "{error:?}");
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn unresponsive_name_server_is_temporary_error() {
         // The socket is never read, so all queries time out.
         let silent = std::net::UdpSocket::bind("127.0.0.1:0").expect("a port");
