@@ -357,12 +357,16 @@ mod tests {
             .map_err(|(_, _, error)| error)
     }
 
-    #[test]
-    fn rejects_expressions_that_are_expensive_to_compile() {
-        // The DFA has about 25 states, and each stands for 800 states of the NFA.
-        let regex = "(?s)(?:.*){400}.{20}[13579BDFHJLNPRTVXZbdfhjlnprtvxz]";
-        assert_eq!(parse_repeated(regex, 1), Ok(()));
-        assert_eq!(parse_repeated(regex, 100), Err(ConstraintError::CompileWork));
+    mod stress {
+        use super::*;
+
+        #[test]
+        fn rejects_expressions_that_are_expensive_to_compile() {
+            // The DFA has about 25 states, and each stands for 800 states of the NFA.
+            let regex = "(?s)(?:.*){400}.{20}[13579BDFHJLNPRTVXZbdfhjlnprtvxz]";
+            assert_eq!(parse_repeated(regex, 1), Ok(()));
+            assert_eq!(parse_repeated(regex, 100), Err(ConstraintError::CompileWork));
+        }
     }
 
     #[test]

@@ -164,3 +164,21 @@ fn build(text: &str) -> Result<(sparse::DFA<Vec<u8>>, usize), ConstraintError> {
     let automaton = automaton.map_err(|_| too_large())?;
     Ok((automaton.to_sparse().map_err(|_| too_large())?, compile_steps(&nfa, &automaton)))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn expensive_expression_uses_up_compile_budget() {
+        // The DFA has about 25 states, and each stands for 800 states of the NFA.
+        let regex = "(?s)(?:.*){400}.{20}[13579BDFHJLNPRTVXZbdfhjlnprtvxz]";
+        let mut memory = ExpressionMemory::default();
+        Expression::new(regex, &mut memory).expect("one expression should fit");
+        let steps = COMPILE_STEPS_MAX - memory.compile_steps;
+        assert!(100 * steps > COMPILE_STEPS_MAX, "the expression counts only {steps} steps");
+
+        memory.compile_steps = steps - 1;
+        assert_eq!(Expression::new(regex, &mut memory), Err(ConstraintError::CompileWork));
+    }
+}
