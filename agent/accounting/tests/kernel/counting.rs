@@ -110,13 +110,25 @@ fn direct_io_is_counted_to_the_byte() {
     assert!(exact, "{read_counts:?}");
 }
 
-/// Runs 10,000 tasks in batches. Each sends one datagram, and the totals must add up.
 #[test]
 fn short_tasks_leave_no_map_entries() {
+    check_short_tasks(1);
+}
+
+mod stress {
+    use super::*;
+
+    #[test]
+    fn ten_thousand_short_tasks_leave_no_map_entries() {
+        // Run only one round on a slow machine: 20 rounds take many minutes on an emulated CPU.
+        check_short_tasks(if time_scale() == 1 { 20 } else { 1 });
+    }
+}
+
+/// Runs rounds of 500 tasks. Each task sends one datagram, and the totals must add up.
+fn check_short_tasks(rounds: u64) {
     const TASKS: u64 = 500;
     const DATAGRAM: u64 = 20 + 8 + 10;
-    // Run only one round of `TASKS` tasks on a slow machine: 20 rounds take many minutes on an emulated CPU.
-    let rounds: u64 = if time_scale() == 1 { 20 } else { 1 };
     let fixture = Fixture::new("many");
     let accounting = fixture.open();
     let grant = ports(PortPolicy::Enforce, false, &[(31000, 31010)]);
