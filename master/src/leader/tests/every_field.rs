@@ -2,6 +2,8 @@
 //! field, with that field made larger than a command in the log. The module `largest` enlarges all fields together,
 //! and searches for the largest sizes and the longest lists that the leader accepts.
 //!
+//! The default tests enlarge a sample of the fields, and the suite `stress` enlarges all fields.
+//!
 //! The lists of calls and fields come from the protobuf descriptors. When you add a call to the API, add a valid
 //! example of it (a template) to this file.
 
@@ -31,6 +33,9 @@ use crate::api;
 
 /// A size in bytes that exceeds the largest command that the leader proposes to the log.
 const HUGE: usize = mezzo_master_core::COMMAND_BYTES_MAX + 1000;
+
+/// The default tests try one in this many fields or calls, because each attempt copies megabytes.
+const SAMPLE_STRIDE: usize = 5;
 
 /// Bodies of valid calls; names in capitals are replaced by ids of the test's cluster.
 const SCHEDULER_CALLS: &[(scheduler::call::Type, &str)] = {
@@ -392,11 +397,12 @@ impl Schema {
     /// Calls `visit` once for each string or bytes field that the messages in `templates` can contain. `visit` gets the
     /// field's name and a copy of a template in which that field is oversized. For a field in a submessage, prefers a
     /// template that already has the submessage, and otherwise adds the submessage. Returns the number of fields
-    /// visited.
+    /// visited. A `stride` above 1 visits only about one in `stride` fields.
     fn enlarge(
         &self,
         name: &str,
         templates: &[Vec<u8>],
+        stride: usize,
         visit: &mut dyn FnMut(&str, Vec<u8>),
     ) -> usize {
         let mut seen = TestedFields::new();
@@ -421,6 +427,7 @@ impl Schema {
                             field.type_name(),
                             content,
                             add_submessages,
+                            stride,
                             &mut seen,
                             &mut outer,
                         );
@@ -436,6 +443,7 @@ impl Schema {
         name: &str,
         message: &[u8],
         add_submessages: bool,
+        stride: usize,
         seen: &mut TestedFields,
         visit: &mut dyn FnMut(&str, Vec<u8>),
     ) {
@@ -443,7 +451,8 @@ impl Schema {
             let key = (name.to_owned(), field.number());
             match field.r#type() {
                 Type::String | Type::Bytes => {
-                    if !seen.insert(key) {
+                    let is_sampled = seen.len().is_multiple_of(stride);
+                    if !seen.insert(key) || !is_sampled {
                         continue;
                     }
                     let huge = vec![b'x'; HUGE];
@@ -460,7 +469,14 @@ impl Schema {
                     let mut outer = |path: &str, inner: Vec<u8>| {
                         visit(path, with_field(message, field, span.as_ref(), &inner));
                     };
-                    self.descend(field.type_name(), content, add_submessages, seen, &mut outer);
+                    self.descend(
+                        field.type_name(),
+                        content,
+                        add_submessages,
+                        stride,
+                        seen,
+                        &mut outer,
+                    );
                 }
                 _ => {}
             }
@@ -518,8 +534,7 @@ fn with_field(
     encoded
 }
 
-#[test]
-fn leader_survives_oversized_scheduler_calls() {
+fn check_oversized_scheduler_calls(stride: usize) {
     let schema = Schema::new();
     for kind in (1..100).filter_map(|number| scheduler::call::Type::try_from(number).ok()) {
         let name = kind.as_str_name();
@@ -527,17 +542,17 @@ fn leader_survives_oversized_scheduler_calls() {
         let template = |(kind, body): &(_, &str)| World::new().scheduler_call(*kind, body);
         let templates: Vec<_> = bodies.map(|call| template(call).encode_to_vec()).collect();
         assert!(!templates.is_empty(), "{name} has no template: add one");
-        let count = schema.enlarge(".mezzo.v1.scheduler.Call", &templates, &mut |path, bytes| {
-            let mut world = World::new();
-            world.send_scheduler_call(bytes);
-            world.check(&format!("{name} with a huge {path}"));
-        });
+        let count =
+            schema.enlarge(".mezzo.v1.scheduler.Call", &templates, stride, &mut |path, bytes| {
+                let mut world = World::new();
+                world.send_scheduler_call(bytes);
+                world.check(&format!("{name} with a huge {path}"));
+            });
         println!("{name}: {count} fields");
     }
 }
 
-#[test]
-fn leader_survives_oversized_commits() {
+fn check_oversized_commits(stride: usize) {
     use scheduler::call::Type::{Commit, UpdateFramework};
     let update = r#""update_framework":{"framework_info":{"id":{"value":"FRAMEWORK"},"user":"nobody","name":"n",
         "roles":["r"],"capabilities":[{"type":"MULTI_ROLE"},{"type":"OPTIMISTIC_OFFERS"}]}}"#;
@@ -545,7 +560,7 @@ fn leader_survives_oversized_commits() {
         "launch":{"task_infos":[{"name":"t","task_id":{"value":"t"},"agent_id":{"value":"AGENT"},
             "command":{"value":"true"},"resources":[{"name":"cpus","type":"SCALAR","scalar":{"value":0.01}}]}]}}]}]}"#;
     let template = World::new().scheduler_call(Commit, commit).encode_to_vec();
-    Schema::new().enlarge(".mezzo.v1.scheduler.Call", &[template], &mut |path, bytes| {
+    Schema::new().enlarge(".mezzo.v1.scheduler.Call", &[template], stride, &mut |path, bytes| {
         let mut world = World::new();
         world.send_scheduler_call(world.scheduler_call(UpdateFramework, update).encode_to_vec());
         world.send_scheduler_call(bytes);
@@ -553,8 +568,7 @@ fn leader_survives_oversized_commits() {
     });
 }
 
-#[test]
-fn leader_survives_oversized_operator_calls() {
+fn check_oversized_operator_calls(stride: usize) {
     let schema = Schema::new();
     for kind in (1..200).filter_map(|number| master::call::Type::try_from(number).ok()) {
         let name = kind.as_str_name();
@@ -566,7 +580,7 @@ fn leader_survives_oversized_operator_calls() {
             let refused = api::parse_command(kind, empty).expect_err("it has no body");
             assert_eq!(refused.http_code(), 501, "{name} has no template: add one");
         }
-        schema.enlarge(".mezzo.v1.master.Call", &templates, &mut |path, bytes| {
+        schema.enlarge(".mezzo.v1.master.Call", &templates, stride, &mut |path, bytes| {
             let mut world = World::new();
             world.send_operator_call(bytes);
             world.check(&format!("{name} with a huge {path}"));
@@ -600,8 +614,7 @@ fn input_of(kind: master::call::Type, call: master::Call, request: RequestId) ->
 
 /// An agent may report records that predate the size limits. If such a record does not fit the log, only that
 /// agent loses its connection.
-#[test]
-fn leader_survives_oversized_agent_registrations() {
+fn check_oversized_agent_registrations(stride: usize) {
     let framework = v1::FrameworkInfo {
         user: "nobody".to_owned(),
         id: Some(v1::FrameworkId { value: "lost".to_owned() }),
@@ -626,7 +639,7 @@ fn leader_survives_oversized_agent_registrations() {
     let template =
         register(Some("c-S7"), vec![framework.clone()], vec![agent_task(&task)]).encode_to_vec();
     let name = ".mezzo.internal.v1.AgentToMaster";
-    Schema::new().enlarge(name, &[template], &mut |path, bytes| {
+    Schema::new().enlarge(name, &[template], stride, &mut |path, bytes| {
         let message = AgentToMaster::decode(bytes.as_slice()).expect("valid");
         let (is_too_large, is_open) = send(message, path);
         assert!(!is_too_large || !is_open, "{path}: the link stays open");
@@ -644,4 +657,46 @@ fn leader_survives_oversized_agent_registrations() {
     // The master drops a task's resource if the agent has no resource of that kind. The huge resource therefore never
     // reaches the log, and the connection stays open.
     assert_eq!(send(message, "a task with huge resources"), (false, true));
+}
+
+#[test]
+fn leader_survives_oversized_scheduler_calls() {
+    check_oversized_scheduler_calls(SAMPLE_STRIDE);
+}
+
+#[test]
+fn leader_survives_oversized_commits() {
+    check_oversized_commits(SAMPLE_STRIDE);
+}
+
+#[test]
+fn leader_survives_oversized_operator_calls() {
+    check_oversized_operator_calls(SAMPLE_STRIDE);
+}
+
+#[test]
+fn leader_survives_oversized_agent_registrations() {
+    check_oversized_agent_registrations(SAMPLE_STRIDE);
+}
+
+mod stress {
+    #[test]
+    fn leader_survives_oversized_scheduler_calls() {
+        super::check_oversized_scheduler_calls(1);
+    }
+
+    #[test]
+    fn leader_survives_oversized_commits() {
+        super::check_oversized_commits(1);
+    }
+
+    #[test]
+    fn leader_survives_oversized_operator_calls() {
+        super::check_oversized_operator_calls(1);
+    }
+
+    #[test]
+    fn leader_survives_oversized_agent_registrations() {
+        super::check_oversized_agent_registrations(1);
+    }
 }

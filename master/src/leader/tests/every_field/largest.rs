@@ -215,16 +215,27 @@ fn largest_accepted_registrations_fit_into_log() {
     check_limits(&[registration_case(&Schema::new())], &[("Register", 1_000_000)]);
 }
 
-/// Pads the strings of each call equally, until the call has about the maximum size of a request. A single test sends
-/// all calls in turn, because parallel tests would use too much memory.
 #[test]
 fn leader_survives_calls_of_maximum_size() {
+    check_calls_of_maximum_size(SAMPLE_STRIDE);
+}
+
+mod stress {
+    #[test]
+    fn leader_survives_calls_of_maximum_size() {
+        super::check_calls_of_maximum_size(1);
+    }
+}
+
+/// Pads the strings of one in `stride` calls equally, until the call has about the maximum size of
+/// a request. Sends the calls in turn, because parallel tests would use too much memory.
+fn check_calls_of_maximum_size(stride: usize) {
     let schema = Schema::new();
     // Keep the caller's id valid, or the leader would reject a scheduler call without reading its other fields.
     let caller_id_paths = [".framework_id.value", ".update_framework.framework_info.id.value"];
     let grows = |path: &String| !caller_id_paths.contains(&path.as_str());
     let calls = scheduler_cases(&schema).into_iter().chain(operator_cases(&schema));
-    for case in calls.chain([registration_case(&schema)]) {
+    for case in calls.chain([registration_case(&schema)]).step_by(stride) {
         let strings = &case.shape.strings;
         let share =
             api::MAX_MESSAGE_BYTES / strings.iter().filter(|path| grows(path)).count().max(1);
