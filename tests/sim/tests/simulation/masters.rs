@@ -75,7 +75,7 @@ fn simulated_disks_and_rocksdb_give_same_trace() {
 #[test]
 fn fixed_seeds_pass_and_cover_expected_faults() {
     let runs = Vec::from_iter((0..FIXED_SEEDS).map(|seed| run(seed, STEPS, true, Disks::Faulty)));
-    if let Some(report) = runs.iter().find_map(|run| run.report()) {
+    if let Some(report) = runs.iter().find_map(Outcome::report) {
         panic!("{report}");
     }
 

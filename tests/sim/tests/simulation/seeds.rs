@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mezzo_tests_sim::{STEPS, fresh_seeds, invariants::deterministic, run, suspicions};
+use mezzo_tests_sim::{Outcome, STEPS, fresh_seeds, invariants::deterministic, run, suspicions};
 
 /// Number of fixed seeds, which every test run simulates.
 const FIXED_SEEDS: u64 = 60;
@@ -61,7 +61,7 @@ fn suspicions_change_nothing_for_mesos_frameworks() {
 #[test]
 fn fixed_seeds_pass_and_cover_expected_faults() {
     let runs = Vec::from_iter((0..FIXED_SEEDS).map(|seed| run(seed, STEPS, true)));
-    if let Some(report) = runs.iter().find_map(|run| run.report()) {
+    if let Some(report) = runs.iter().find_map(Outcome::report) {
         panic!("{report}");
     }
 
