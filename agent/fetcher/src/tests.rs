@@ -647,10 +647,26 @@ fn ends_a_download_that_is_slower_than_the_minimum_speed() {
 
 #[test]
 fn ends_a_download_that_gets_only_interim_responses() {
+    assert_interim_responses_time_out(Duration::from_millis(10));
+}
+
+mod stress {
+    use super::*;
+
+    #[test]
+    fn ends_a_download_that_gets_a_flood_of_interim_responses() {
+        assert_interim_responses_time_out(Duration::ZERO);
+    }
+}
+
+fn assert_interim_responses_time_out(interval: Duration) {
     let fixture =
         Fixture::with_limits(Limits { stall_timeout: Duration::from_secs(1), ..Limits::default() });
-    let server =
-        serve(|_, stream| while stream.write_all(b"HTTP/1.1 100 Continue\r\n\r\n").is_ok() {});
+    let server = serve(move |_, stream| {
+        while stream.write_all(b"HTTP/1.1 100 Continue\r\n\r\n").is_ok() {
+            thread::sleep(interval);
+        }
+    });
     let message = fixture.fetch_error(uri(&format!("{server}/x")));
     assert!(message.contains("the server did not answer within 1 seconds"), "{message}");
 }
