@@ -3,17 +3,20 @@
 //!
 //! - `selection`: leaves out the default tests that cannot run on this machine.
 //! - `doctests`: runs the examples in doc comments.
+//! - `load`: keeps the processors busy during `--repeat`.
 //! - `suite`: the named suites.
 //! - `history`: the last pass of each suite.
 
 mod doctests;
 mod history;
+mod load;
 mod selection;
 mod suite;
 
+use std::num::NonZero;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
 
 use self::history::{History, Pass};
@@ -47,6 +50,9 @@ pub struct Options {
     /// Run the suites that passed longest ago, as many as fit into this time, such as 30m
     #[arg(long, value_name = "DURATION", value_parser = history::parse_budget, exclusive = true)]
     oldest: Option<Duration>,
+    /// Run the filtered tests this many times while all processors are busy; stop at a failure
+    #[arg(long, value_name = "COUNT", requires = "filters")]
+    repeat: Option<NonZero<u32>>,
     /// Install the tools and compile the tests, but do not run them
     #[arg(long)]
     no_run: bool,
@@ -107,7 +113,8 @@ impl Session<'_> {
             return;
         }
 
-        self.steps.run("tests", || selection.run(scope, &self.options.filters, &mut self.report));
+        let filters = &self.options.filters;
+        self.test("tests", |report| selection.run(scope, filters, report));
         if !self.is_partial {
             self.steps.run("doctests", || doctests::run(&mut self.report));
         }
@@ -161,7 +168,7 @@ impl Session<'_> {
         }
 
         let start = Instant::now();
-        let has_passed = self.steps.run(&name, || suite.run(filters, &mut self.report));
+        let has_passed = self.test(&name, |report| suite.run(filters, report));
         let duration = start.elapsed();
 
         // CI works in a clone, whose changes are lost.
@@ -171,6 +178,19 @@ impl Session<'_> {
                 Err(error) => eprintln!("warning: the pass of {name} is not recorded: {error:#}"),
             }
         }
+    }
+
+    /// Runs tests as often as the options say, and returns whether they have always passed.
+    fn test(&mut self, step: &str, run: impl Fn(&mut Report) -> Result<()>) -> bool {
+        self.steps.run(step, || {
+            let Some(count) = self.options.repeat else { return run(&mut self.report) };
+            load::beside_busy_threads(|| {
+                for number in 1..=count.get() {
+                    run(&mut self.report).with_context(|| format!("run {number} of {count}"))?;
+                }
+                Ok(())
+            })
+        })
     }
 
     /// Returns whether the build has succeeded.
