@@ -3,7 +3,7 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `machine` | `mezzo cluster init`, `join` and `reset`, which configure this machine's daemons |
+//! | `machine` | `mezzo cluster init`, `join`, `add-router` and `reset`, which configure this machine's daemons |
 //! | `members` | listing and removing machines |
 //! | `network` | the settings and the state of the cluster network |
 //! | `tokens`, `users`, `login` | the commands with these names |
@@ -54,6 +54,10 @@ pub(crate) enum ClusterCommand {
     #[cfg(feature = "daemons")]
     #[command(args(crate::arguments::hidden_global_flags()))]
     Join(machine::JoinArguments),
+    /// Start a router on a master's machine that was set up with --no-router.
+    #[cfg(feature = "daemons")]
+    #[command(args(crate::arguments::hidden_global_flags()))]
+    AddRouter(machine::add_router::AddRouterArguments),
     /// Take this machine out of its cluster: stop its daemons and tasks, and delete its keys and state, but keep the files of its volumes.
     #[cfg(feature = "daemons")]
     #[command(args(crate::arguments::hidden_global_flags()))]
@@ -91,6 +95,8 @@ pub(crate) async fn cluster(global: &Global, command: ClusterCommand) -> Result<
         ClusterCommand::Init(arguments) => machine::init(arguments).await,
         #[cfg(feature = "daemons")]
         ClusterCommand::Join(arguments) => machine::join(arguments).await,
+        #[cfg(feature = "daemons")]
+        ClusterCommand::AddRouter(arguments) => machine::add_router::add_router(arguments).await,
         #[cfg(feature = "daemons")]
         ClusterCommand::Reset(arguments) => machine::reset::reset(arguments).await,
         #[cfg(feature = "daemons")]

@@ -5,7 +5,7 @@
 //!
 //! - `node`: this machine's address and daemons
 //! - `network`: the initial cluster network, and the check of this machine's routes
-//! - `router`: the router's ports
+//! - `router`, `add_router`: the router's ports, and `mezzo cluster add-router`
 //! - `daemon`: the names and settings of each daemon
 //! - `config_dir`, `lock`: the files in `/etc/mezzo`
 //! - `environment`: the operator's own settings
@@ -13,6 +13,7 @@
 //! - `systemd`, `foreground`: the two ways to run the daemons
 //! - `reset`, `reset_step`: `mezzo cluster reset`, which undoes both commands
 
+pub(super) mod add_router;
 mod admin;
 mod config_dir;
 mod daemon;

@@ -1,11 +1,13 @@
 //! Routers on machines of their own, and beside agents.
 
+use std::net::TcpListener;
+
 use anyhow::{Result, ensure};
 use mezzo_enrollment::Holder;
 use mezzo_tests_harness::{JoinedCluster, Machine, Visitors, http_request, retry};
 use nix::sys::signal::Signal;
 
-use super::{Curl, url};
+use super::{Curl, assert_contains, url};
 
 const HOST: &str = "web.example.org";
 
@@ -55,4 +57,27 @@ fn router_machine_serves_through_restarts_and_leaves() -> Result<()> {
     assert_eq!(first.rows(&["cluster", "ls"])?.len(), 2);
     assert!(!router.directory().join("router/routes.json").exists());
     Ok(())
+}
+
+#[test]
+fn master_without_a_router_gets_one_later() -> Result<()> {
+    let mut cluster = JoinedCluster::init(&["--agent", "--no-router"])?;
+    let first = &mut cluster.first;
+    assert!(first.pid("router").is_none());
+
+    let command = ["cluster", "add-router"];
+    for (address, remedy) in [("0.0.0.0:80", "--http-port"), ("0.0.0.0:8089", "ADMIN_PORT")] {
+        let _other_program = first.host().run(|| TcpListener::bind(address))?;
+        assert_contains(&first.error_of(&command)?, remedy);
+    }
+    assert!(!first.config_dir().join("router").exists());
+
+    for _ in 0..2 {
+        first.run(&command)?;
+    }
+    first.stop()?;
+    first.start_again()?;
+
+    create_app(first)?;
+    wait_for_page(first)
 }

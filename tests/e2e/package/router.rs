@@ -19,7 +19,8 @@ const SANDBOX: &str = "/proc/$(pgrep --oldest --exact busybox)/cwd";
 fn restart_and_upgrade_lose_no_request_and_no_download() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let mut machine = boot_with(&dist(1, directory.path()))?;
-    shell(&machine, "mezzo cluster init --agent --ip 127.0.0.1");
+    shell(&machine, "mezzo cluster init --agent --ip 127.0.0.1 --no-router");
+    shell(&machine, "mezzo cluster add-router");
     shell(&machine, CREATE_WEB);
     wait_for(&mut machine, REQUEST)?;
     machine.write("/root/download", DOWNLOAD)?;

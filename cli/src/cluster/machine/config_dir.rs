@@ -52,6 +52,9 @@ impl Record {
         let mut hint =
             "to set it up again, run `mezzo cluster reset`, which first lists what is lost"
                 .to_owned();
+        if self.node.is_master && !self.node.is_router() {
+            hint += "; to add a router, run `mezzo cluster add-router`";
+        }
         if self.node.is_master && !self.node.is_agent {
             hint += "; to run tasks beside the master, pass --agent and a token of its cluster to `mezzo cluster join`";
         }
@@ -165,6 +168,9 @@ impl ConfigDir {
     pub(super) fn erase(&self, node: &Node) -> Result<(), Failure> {
         node.holders().try_for_each(|holder| remove(self.identity(holder).path()))?;
         node.daemons().try_for_each(|daemon| remove(&self.settings_path(daemon)))?;
+        // A failed `mezzo cluster add-router` leaves these files, although `node` has no router.
+        remove(self.identity(Holder::Router).path())?;
+        remove(&self.settings_path(Daemon::Router))?;
         remove(&self.router_socket_path())?;
         remove(&self.acls_path())?;
         remove(&self.path.join(INHERITED))?;

@@ -45,6 +45,17 @@ pub(crate) fn options(daemon: Daemon, variables: &Settings) -> Vec<String> {
     Shlex::new(options.map_or("", String::as_str)).collect()
 }
 
+/// Returns the value of a daemon's flag, from its command line or else from its variable.
+pub(super) fn flag_value(daemon: Daemon, variables: &Settings, flag: &str) -> Option<String> {
+    let options = options(daemon, variables);
+    let mut words = options.iter().flat_map(|option| option.splitn(2, '='));
+    if words.any(|word| word.strip_prefix("--") == Some(flag)) {
+        return Some(words.next().unwrap_or_default().to_owned());
+    }
+    let name = format!("MEZZO_{}_{flag}", daemon.name()).replace('-', "_").to_uppercase();
+    variables.get(&name).cloned()
+}
+
 /// Reads an environment file of a unit.
 pub(crate) fn read_file(path: &Path) -> Result<Settings, Failure> {
     let text = fs::read_to_string(path).map_err(|error| file_failure("read", path, &error))?;

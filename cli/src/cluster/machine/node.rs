@@ -33,7 +33,7 @@ pub(super) struct NodeFlags {
     #[arg(long)]
     agent: bool,
 
-    /// Start no router on a new master's machine.
+    /// Start no router on a new master's machine. `mezzo cluster add-router` adds it later.
     #[arg(long)]
     no_router: bool,
 

@@ -102,7 +102,7 @@ impl PortFlags {
             RouterMode::Off => Err(Failure::new(
                 "--router-ip, --http-port and --https-port need a router, but this command starts none",
             )
-            .hint("omit these flags, or use a token for a router")),
+            .hint("use a token for a router, or `mezzo cluster add-router` on a master")),
         }
     }
 

@@ -14,7 +14,7 @@ use mezzo_types::{parse_positive_duration, parse_size};
 pub const DEFAULT_WORK_DIR: &str = "/var/lib/mezzo-router";
 
 /// The default of `--admin-port`.
-const DEFAULT_ADMIN_PORT: u16 = 8089;
+pub const DEFAULT_ADMIN_PORT: u16 = 8089;
 
 // A doc comment would replace the description of the command.
 #[derive(Debug, Clone, clap::Args)]

@@ -34,7 +34,7 @@ mod store;
 
 pub use daemon::{Daemon, Settings};
 pub use error::RouterError;
-pub use flags::{DEFAULT_WORK_DIR, Flags};
+pub use flags::{DEFAULT_ADMIN_PORT, DEFAULT_WORK_DIR, Flags};
 pub use locator::Locator;
 pub use server::Server;
 pub use sockets::Sockets;
