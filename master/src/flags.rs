@@ -91,8 +91,8 @@ pub struct Flags {
     #[arg(value_name = "TIME", help_heading = "High availability")]
     pub zk_session_timeout: Duration,
 
-    /// Highest registry format to write. Set it to keep a downgrade possible; the limit holds until it is
-    /// removed from every master [default: the newest format]
+    /// Highest registry format to write. Set it to postpone a newer format after an upgrade; the
+    /// limit holds until it is removed from every master [default: the newest format]
     #[arg(long, alias = "cluster_format_max", value_name = "N", value_parser = cluster_format)]
     #[arg(help_heading = "High availability")]
     pub cluster_format_max: Option<u32>,

@@ -63,7 +63,7 @@ impl Machines {
     }
 
     /// Follows `docs/operations/disaster-recovery.md`: restores the first master, and joins the other masters again.
-    pub(crate) fn restore_masters(&mut self, backup: &Path) -> Result<()> {
+    pub(super) fn restore_masters(&mut self, backup: &Path) -> Result<()> {
         let first = &mut self.cluster.first;
         let work_dir = format!("--work-dir={}", first.master_work_dir().display());
         first.run(&["log", "restore", &backup.to_string_lossy(), &work_dir])?;

@@ -1,10 +1,10 @@
 //! The return to the previous release: the masters from a backup, and the agents through a reset.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use mezzo_tests_harness::{JoinedCluster, Machine, eventually, retry};
+use mezzo_tests_harness::{JoinedCluster, eventually, retry};
 
 use super::fixture::Fixture;
 use super::release::Release;
@@ -14,7 +14,6 @@ use super::run;
 fn masters_return_from_a_backup_and_restart_no_task() -> Result<()> {
     Fixture::with_workloads(|fixture| {
         let backup = fixture.machines.back_up_masters()?;
-        let config_copy = copy_config_dir(fixture.machines.operator())?;
         upgrade_agents_then_masters(fixture)?;
 
         // The backup lacks these changes.
@@ -22,7 +21,7 @@ fn masters_return_from_a_backup_and_restart_no_task() -> Result<()> {
         fixture.machines.laptop.run_with_input(&["secret", "set", "later"], "lost")?;
         fixture.deploy(|machines| run(&machines.laptop, "app restart web --wait").map(drop))?;
 
-        restore_masters(fixture, &backup, &config_copy)?;
+        restore_masters(fixture, &backup)?;
         let visitors = fixture.visit(&fixture.masters())?;
         fixture.check()?;
         let secrets = run(&fixture.machines.laptop, "secret ls")?;
@@ -63,14 +62,6 @@ fn agent_returns_through_a_reset_and_its_app_moves() -> Result<()> {
     run(&cluster.first, &format!("job create probe {flags} -- true")).map(drop)
 }
 
-/// Copies a machine's `/etc/mezzo`, and returns the copy.
-fn copy_config_dir(machine: &Machine) -> Result<PathBuf> {
-    let copy = machine.directory().join("etc-before-upgrade");
-    let command = format!("cp -a '{}' '{}'", machine.config_dir().display(), copy.display());
-    machine.host().shell(&command)?;
-    Ok(copy)
-}
-
 /// Uses the opposite of the documented order, which must work too. The laptop keeps its release.
 fn upgrade_agents_then_masters(fixture: &mut Fixture) -> Result<()> {
     for agent in &mut fixture.machines.agents {
@@ -85,25 +76,24 @@ fn upgrade_agents_then_masters(fixture: &mut Fixture) -> Result<()> {
     Ok(())
 }
 
-/// Gives the masters' machines the previous release, and only data that this release has written.
-fn restore_masters(fixture: &mut Fixture, backup: &Path, config_copy: &Path) -> Result<()> {
+/// Gives the masters the previous release, and only the registry that this release has written.
+fn restore_masters(fixture: &mut Fixture, backup: &Path) -> Result<()> {
     let previous = Release::Previous.program()?;
-    let first_ip = fixture.machines.operator().ip();
     for ip in fixture.masters() {
-        fixture.machines.master(ip)?.stop()?;
-    }
-
-    for ip in fixture.masters_except(first_ip) {
         let master = fixture.machines.master(ip)?;
-        run(master, "cluster reset --yes --force")?;
+        master.stop()?;
         master.set_program(&previous);
+        let work_dir = master.master_work_dir();
+        fs::rename(&work_dir, work_dir.with_extension("after-upgrade"))?;
     }
 
-    let first = fixture.machines.master(first_ip)?;
-    fs::rename(first.master_work_dir(), first.directory().join("master-after-upgrade"))?;
-    fs::rename(first.config_dir(), first.directory().join("etc-after-upgrade"))?;
-    fs::rename(config_copy, first.config_dir())?;
-    first.set_program(&previous);
+    let first = fixture.machines.operator();
+    let work_dir = first.master_work_dir();
+    run(first, &format!("log restore {} --work-dir {}", backup.display(), work_dir.display()))?;
 
-    fixture.machines.restore_masters(backup)
+    // The machine with the backup comes first.
+    for ip in fixture.masters() {
+        fixture.machines.master(ip)?.start_again()?;
+    }
+    Ok(())
 }
