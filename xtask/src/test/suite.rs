@@ -107,6 +107,7 @@ impl Suite {
             Suite::Fresh | Suite::Ebpf => return Ok(None),
             Suite::Vm | Suite::Seeds | Suite::Stress => Scope::Workspace,
             Suite::DeliberateBugs => Scope::test_program("simulation")?,
+            Suite::Comparisons => Scope::of(&[], &["e2e", "images"].map(String::from))?,
             _ => Scope::test_program("e2e")?,
         };
         Ok(Some(scope))
