@@ -195,11 +195,23 @@ pub fn target() -> Result<PathBuf> {
         .to_owned())
 }
 
-/// Formats a command line for messages, with `…` for multi-line arguments.
+/// Formats a command line for messages, with `…` for multi-line arguments and for a long list of
+/// packages.
 pub fn format_command(command: &Command) -> String {
+    const PACKAGES_MAX: usize = 3;
+    let is_package = |argument: &OsStr| argument.to_string_lossy().starts_with("--package=");
+    let has_many_packages =
+        command.get_args().filter(|argument| is_package(argument)).count() > PACKAGES_MAX;
+
     let program = Path::new(command.get_program()).file_name().unwrap_or(command.get_program());
     let mut command_line = program.to_string_lossy().into_owned();
     for argument in command.get_args() {
+        if has_many_packages && is_package(argument) {
+            if !command_line.ends_with("--package=…") {
+                command_line.push_str(" --package=…");
+            }
+            continue;
+        }
         command_line.push(' ');
         let argument = argument.to_string_lossy();
         command_line.push_str(if argument.contains('\n') { "…" } else { &argument });

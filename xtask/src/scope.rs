@@ -128,7 +128,9 @@ pub fn with_companions<'a>(
 
 fn find_crate<'a>(metadata: &'a Metadata, name: &str) -> Result<&'a Package> {
     let manifest = cargo::root().join(name).join("Cargo.toml");
-    let is_meant = |package: &&Package| package.name == name || package.manifest_path == manifest;
+    let names = [name.to_owned(), format!("mezzo-{name}")];
+    let is_meant =
+        |package: &&Package| names.contains(&package.name) || package.manifest_path == manifest;
     metadata.packages.iter().find(is_meant).with_context(|| {
         format!(
             "'{name}' is not a crate of the workspace; use a name such as mezzo-master-core, or a \
@@ -183,7 +185,7 @@ mod tests {
 
     #[test]
     fn selects_only_the_tests_of_a_crate_by_name_or_directory() -> Result<()> {
-        for name in ["mezzo-services-core", "frameworks/services/core/"] {
+        for name in ["mezzo-services-core", "services-core", "frameworks/services/core/"] {
             assert_eq!(targets(&[name], &[])?, ("--lib --test=engine".to_owned(), vec![]));
         }
         Ok(())

@@ -39,7 +39,7 @@ pub struct Options {
     #[arg(short = 'p', long = "package", value_name = "CRATE", conflicts_with = "suites")]
     crates: Vec<String>,
     /// Build and run only this integration test program, such as e2e; can be repeated
-    #[arg(long = "test", value_name = "PROGRAM", conflicts_with = "suites")]
+    #[arg(long = "test", value_name = "PROGRAM", conflicts_with_all = ["crates", "suites"])]
     programs: Vec<String>,
     /// Run this suite instead of the default tests; can be repeated
     #[arg(long = "suite", value_name = "NAME")]
@@ -132,7 +132,7 @@ impl Session<'_> {
             if start.elapsed() + expected <= budget {
                 self.run_suite(suite);
             } else {
-                postponed.push(format!("{} ({} s)", suite.name(), expected.as_secs()));
+                postponed.push(suite.name());
             }
         }
 
@@ -186,6 +186,7 @@ impl Session<'_> {
             let Some(count) = self.options.repeat else { return run(&mut self.report) };
             load::beside_busy_threads(|| {
                 for number in 1..=count.get() {
+                    println!("\nRun {number} of {count}");
                     run(&mut self.report).with_context(|| format!("run {number} of {count}"))?;
                 }
                 Ok(())
