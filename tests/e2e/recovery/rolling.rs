@@ -29,7 +29,7 @@ fn formats(masters: &Masters) -> Option<Vec<(Value, u64, u64)>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rolling_upgrade_raises_format_and_keeps_tasks() {
+async fn rolling_restart_agrees_on_newest_format_and_keeps_tasks() {
     let mut masters = Masters::prepare(3).expect("the masters should be set up");
     let addresses = masters.addresses();
     let common_flags = ["--initial-cluster", &addresses, "--root-submissions"];

@@ -1,7 +1,7 @@
 //! Ports of the agent's machine that lead to ports of a container.
 //!
-//! In messages, the `protocol` of a mapping also holds its host address, as in `tcp@127.0.0.1`. An older master or agent
-//! refuses such a protocol. It would ignore a new field, and then open the port on all addresses.
+//! In messages and stored records, the `protocol` of a mapping also holds its host address, as in
+//! `tcp@127.0.0.1`.
 
 use std::fmt;
 use std::net::IpAddr;

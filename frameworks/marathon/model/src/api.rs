@@ -317,7 +317,7 @@ pub struct AppStatus {
     /// True if `mezzo.restart` forbids further replacements.
     pub gave_up: bool,
     pub last_failure: Option<TaskFailure>,
-    /// The HTTP port of the routers, for clients that do not know `routes`.
+    /// The HTTP port of the routers. `routes` has the complete URLs.
     pub router_port: Option<u16>,
     /// All routes, including the routes from labels.
     #[serde(default)]
