@@ -10,6 +10,7 @@ mod vanished;
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::ensure;
@@ -43,10 +44,14 @@ fn usage(pid: i32) -> Usage {
         .expect("VmRSS should have a value")
         .parse()
         .expect("the text should be a number");
-    let files = std::fs::read_dir(format!("/proc/{pid}/fd"))
-        .expect("the process should be running")
-        .count();
-    Usage { memory: kilobytes * 1024, files }
+    Usage { memory: kilobytes * 1024, files: open_files(pid).len() }
+}
+
+/// Returns the target of each descriptor of a process.
+fn open_files(pid: i32) -> Vec<PathBuf> {
+    let descriptors =
+        std::fs::read_dir(format!("/proc/{pid}/fd")).expect("the process should be running");
+    descriptors.flatten().filter_map(|entry| std::fs::read_link(entry.path()).ok()).collect()
 }
 
 /// The resource usage of both daemons when idle.
@@ -90,8 +95,8 @@ impl Baseline {
 
 fn await_files_at_most(name: &str, pid: i32, limit: usize) {
     retry(&format!("the {name} to have at most {limit} open files"), || {
-        let files = usage(pid).files;
-        ensure!(files <= limit, "the {name} has {files} open files");
+        let files = open_files(pid);
+        ensure!(files.len() <= limit, "the {name} has {} open files: {files:#?}", files.len());
         Ok(())
     })
     .expect("the files should be closed");

@@ -1,7 +1,7 @@
 //! The thread that initializes eBPF accounting and then reads the kernel's events.
 
 use std::io;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
@@ -89,6 +89,9 @@ fn run(shared: &Shared, running: &RunningContainers) {
         Ok(accounting) => accounting,
         Err(reason) => return mark_unavailable(shared, reason),
     };
+    // Observers of the log expect that the agent opens no further descriptors for accounting.
+    let descriptors = event_descriptors(shared);
+
     let state = accounting.state();
     tracing::info!(
         programs = ?state.reuse,
@@ -99,8 +102,11 @@ fn run(shared: &Shared, running: &RunningContainers) {
     for warning in state.warnings() {
         tracing::warn!("{warning}");
     }
+
     shared.finish_init(Ok(accounting));
-    read_events(shared);
+    if let Some(descriptors) = descriptors {
+        read_events(shared, &descriptors);
+    }
 }
 
 fn mark_unavailable(shared: &Shared, reason: Unavailable) {
@@ -137,21 +143,23 @@ fn open(shared: &Shared, running: &RunningContainers) -> Result<Accounting, Unav
     Ok(accounting)
 }
 
-/// Reads and processes the events of the eBPF programs, until the agent tells this thread to stop.
-fn read_events(shared: &Shared) {
-    let Some(stop_fd) = shared.thread_control.stop_fd.get() else { return };
-    let descriptors = {
-        let events = shared.thread_control.events.lock();
-        let Some(EventStream(events)) = &*events else { return };
-        events.descriptors().map(|fd| fd.try_clone_to_owned())
-    };
-    let [Ok(endings), Ok(denials)] = descriptors else {
+/// Returns copies of the descriptors that signal events, so that polling them needs no lock.
+fn event_descriptors(shared: &Shared) -> Option<[OwnedFd; 2]> {
+    let events = shared.thread_control.events.lock();
+    let EventStream(events) = events.as_ref()?;
+    let [Ok(endings), Ok(denials)] = events.descriptors().map(|fd| fd.try_clone_to_owned()) else {
         tracing::warn!(
             "the agent ran out of file descriptors; attempts by tasks to use forbidden ports or \
              devices are still counted, but not logged"
         );
-        return;
+        return None;
     };
+    Some([endings, denials])
+}
+
+/// Reads and processes the events of the eBPF programs, until the agent tells this thread to stop.
+fn read_events(shared: &Shared, [endings, denials]: &[OwnedFd; 2]) {
+    let Some(stop_fd) = shared.thread_control.stop_fd.get() else { return };
     loop {
         shared.drain();
         let mut poll_fds = [endings.as_fd(), denials.as_fd(), stop_fd.as_fd()]
