@@ -61,7 +61,10 @@ async fn forward(target: &Target, mut client: TcpStream, port: NonZeroU16) -> Re
     let result = match target.open(Kind::PortForward(PortForward { port: port.get().into() })).await
     {
         Ok(session) => streams::transfer(session, requests, responses).await,
-        Err(error @ OperatorError::Refused { code: 400..500, .. }) => return Err(error.into()),
+        Err(error @ OperatorError::Refused { code: 400..500, .. }) => {
+            let task = &target.task_id.value;
+            return Err(Failure::from_error(format!("could not forward to task '{task}'"), &error));
+        }
         Err(error) => Err(error.into()),
     };
     result.unwrap_or_else(|failure| warn(&failure.to_string()));
