@@ -25,8 +25,8 @@ mod tasks;
 mod versions;
 mod volumes;
 
-use mezzo_marathon_model::api::ApplyMode;
-use mezzo_marathon_model::{PathId, Timestamp};
+use mezzo_apps_model::api::ApplyMode;
+use mezzo_apps_model::{PathId, Timestamp};
 
 pub(crate) use self::acme::{AcmeArguments, acme};
 use self::client::{Client, SchedulerFlag};

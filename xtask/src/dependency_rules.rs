@@ -30,8 +30,8 @@ const PURE: &[&str] = &[
     "mezzo-authorization",
     "mezzo-limits",
     "mezzo-toolkit",
-    "mezzo-marathon-certificates",
-    "mezzo-marathon-core",
+    "mezzo-apps-certificates",
+    "mezzo-apps-core",
     "mezzo-status-updates",
     "mezzo-master-allocator",
     "mezzo-master-core",
@@ -39,7 +39,7 @@ const PURE: &[&str] = &[
     "mezzo-master-state",
     "mezzo-agent-container",
     "mezzo-agent-core",
-    "mezzo-marathon-model",
+    "mezzo-apps-model",
     "mezzo-services-core",
 ];
 
@@ -352,7 +352,7 @@ mod tests {
             ("mezzo-master", "mezzo-agent-core", "not part of the agent"),
             ("mezzo-agent", "mezzo-master", "not part of the master"),
             ("mezzo-types", "mezzo-master-core", "not part of the master"),
-            ("mezzo-marathon", "mezzo-master-state", "not part of the master"),
+            ("mezzo-apps", "mezzo-master-state", "not part of the master"),
             ("mezzo-toolkit", "mezzo-agent-core", "not part of the agent"),
             ("mezzo-master", "rocksdb", "only mezzo-store may"),
             ("mezzo-agent", "raft", "only mezzo-replicated-log may"),

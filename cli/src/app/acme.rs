@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use hyper::{Method, StatusCode};
-use mezzo_marathon_model::api::PREFIX;
-use mezzo_marathon_model::certificates::AcmeSettings;
+use mezzo_apps_model::api::PREFIX;
+use mezzo_apps_model::certificates::AcmeSettings;
 use serde_json::json;
 
 use super::client::{Client, RequestError, SchedulerFlag};

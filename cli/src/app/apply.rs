@@ -2,9 +2,9 @@
 
 use std::path::PathBuf;
 
-use mezzo_marathon_compose::is_compose;
-use mezzo_marathon_model::api::ApplyMode;
-use mezzo_marathon_model::ignored_settings;
+use mezzo_apps_compose::is_compose;
+use mezzo_apps_model::api::ApplyMode;
+use mezzo_apps_model::ignored_settings;
 
 use super::client::Client;
 use super::compose::{self, ComposeFlags};

@@ -2,8 +2,8 @@
 
 use hyper::Uri;
 use mezzo_access::SchedulerKind;
-use mezzo_marathon_model::PathId;
-use mezzo_marathon_model::api::{AppStatus, NetworkStatus, PREFIX};
+use mezzo_apps_model::PathId;
+use mezzo_apps_model::api::{AppStatus, NetworkStatus, PREFIX};
 
 use crate::arguments::Global;
 pub(super) use crate::client::scheduler::{Client, RequestError};

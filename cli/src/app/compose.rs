@@ -5,10 +5,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use hyper::Method;
-use mezzo_marathon_compose::{Message, Options, Translation, translate};
-use mezzo_marathon_model::api::{self, Apply, PREFIX, Plan};
-use mezzo_marathon_model::routing::RouterSettings;
-use mezzo_marathon_model::{App, PathId};
+use mezzo_apps_compose::{Message, Options, Translation, translate};
+use mezzo_apps_model::api::{self, Apply, PREFIX, Plan};
+use mezzo_apps_model::routing::RouterSettings;
+use mezzo_apps_model::{App, PathId};
 use serde_json::{Value, json};
 
 use super::client::{Client, RequestError};

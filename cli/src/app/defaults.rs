@@ -5,7 +5,7 @@
 
 use std::str::FromStr;
 
-use mezzo_marathon_model::{PathId, PathIdError};
+use mezzo_apps_model::{PathId, PathIdError};
 use serde_json::{Value, json};
 
 use crate::arguments::Global;

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use hyper::Method;
-use mezzo_marathon_model::api::{Apply, ApplyMode, Deployment, PREFIX, Plan, Restart, VolumeState};
-use mezzo_marathon_model::{AppChange, ChangeKind, FieldChange, PathId};
+use mezzo_apps_model::api::{Apply, ApplyMode, Deployment, PREFIX, Plan, Restart, VolumeState};
+use mezzo_apps_model::{AppChange, ChangeKind, FieldChange, PathId};
 use serde_json::{Value, json};
 
 use super::client::Client;

@@ -1,7 +1,7 @@
 //! `mezzo domain`.
 
 use hyper::{Method, StatusCode};
-use mezzo_marathon_model::api::{Domain, ForeignRoute, PREFIX};
+use mezzo_apps_model::api::{Domain, ForeignRoute, PREFIX};
 
 use super::client::{Client, RequestError, SchedulerFlag};
 use crate::arguments::Global;

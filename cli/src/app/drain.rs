@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use mezzo_access::SchedulerKind;
-use mezzo_marathon_model::PathId;
+use mezzo_apps_model::PathId;
 use mezzo_sdk::Master;
 use tokio::time::timeout;
 

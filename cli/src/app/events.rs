@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use mezzo_marathon_model::PathId;
+use mezzo_apps_model::PathId;
 use serde_json::Value;
 
 use super::client::Client;

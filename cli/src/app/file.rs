@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::path::{Path, PathBuf};
 
-use mezzo_marathon_compose::yaml_documents;
+use mezzo_apps_compose::yaml_documents;
 use serde_json::Value;
 
 use crate::output::failure::Failure;

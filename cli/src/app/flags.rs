@@ -13,7 +13,7 @@ mod task;
 
 use std::time::Duration;
 
-use mezzo_marathon_model::App;
+use mezzo_apps_model::App;
 use serde::Serialize;
 use serde_json::{Value, json};
 

@@ -1,8 +1,8 @@
 //! `mezzo app adopt`, and the apps that are held without a definition.
 
 use hyper::{Method, StatusCode};
-use mezzo_marathon_model::PathId;
-use mezzo_marathon_model::api::{Adopt, Held, PREFIX};
+use mezzo_apps_model::PathId;
+use mezzo_apps_model::api::{Adopt, Held, PREFIX};
 use serde_json::json;
 
 use super::client::{Client, RequestError};

@@ -1,7 +1,7 @@
 //! `mezzo job`.
 
 use hyper::Method;
-use mezzo_marathon_model::api::{ApplyMode, PREFIX, Run};
+use mezzo_apps_model::api::{ApplyMode, PREFIX, Run};
 
 use super::defaults::RelativeId;
 use super::flags::JobFlags;

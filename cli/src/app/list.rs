@@ -2,8 +2,8 @@
 
 use std::time::UNIX_EPOCH;
 
-use mezzo_marathon_model::api::{AppStatus, DeploymentState, PREFIX, Run, RunState};
-use mezzo_marathon_model::{App, PathId, Timestamp};
+use mezzo_apps_model::api::{AppStatus, DeploymentState, PREFIX, Run, RunState};
+use mezzo_apps_model::{App, PathId, Timestamp};
 use serde::Serialize;
 
 use super::client::Client;

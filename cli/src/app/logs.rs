@@ -1,7 +1,7 @@
 //! `mezzo app logs` and `mezzo job logs`.
 
-use mezzo_marathon_model::PathId;
-use mezzo_marathon_model::api::InstanceState;
+use mezzo_apps_model::PathId;
+use mezzo_apps_model::api::InstanceState;
 use mezzo_sdk::is_terminal;
 use mezzo_sdk::v1::Task;
 use serde_json::Value;

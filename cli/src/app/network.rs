@@ -1,7 +1,7 @@
 //! The lines of `mezzo app show` about the network and the DNS names.
 
-use mezzo_marathon_model::api::{NameKind, NameStatus, NetworkStatus};
-use mezzo_marathon_model::{AllowFrom, App, NetworkMode};
+use mezzo_apps_model::api::{NameKind, NameStatus, NetworkStatus};
+use mezzo_apps_model::{AllowFrom, App, NetworkMode};
 use mezzo_types::{BRIDGE_NETWORK, HOST_NETWORK};
 
 /// Returns the labels and the values of the lines.

@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use hyper::StatusCode;
-use mezzo_marathon_model::api::{
+use mezzo_apps_model::api::{
     AppStatus, Deployment, DeploymentState, InstanceState, PREFIX, Run, RunState,
 };
-use mezzo_marathon_model::{PathId, Timestamp};
+use mezzo_apps_model::{PathId, Timestamp};
 use tokio::time::sleep;
 
 use super::client::{Client, RequestError};

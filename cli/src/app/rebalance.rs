@@ -1,8 +1,8 @@
 //! `mezzo app rebalance`.
 
 use hyper::Method;
-use mezzo_marathon_model::PathId;
-use mezzo_marathon_model::api::{PREFIX, Rebalance};
+use mezzo_apps_model::PathId;
+use mezzo_apps_model::api::{PREFIX, Rebalance};
 
 use super::client::Client;
 use super::deploy::WaitFlags;

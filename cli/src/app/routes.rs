@@ -2,10 +2,10 @@
 
 pub(super) mod settings;
 
-use mezzo_marathon_model::PathId;
-use mezzo_marathon_model::api::PREFIX;
-use mezzo_marathon_model::certificates::CertificateStatus;
-use mezzo_marathon_model::routing::{Overview, RouteStatus, RouterStatus};
+use mezzo_apps_model::PathId;
+use mezzo_apps_model::api::PREFIX;
+use mezzo_apps_model::certificates::CertificateStatus;
+use mezzo_apps_model::routing::{Overview, RouteStatus, RouterStatus};
 
 use super::client::{Client, SchedulerFlag};
 use super::list::{or_dash, relative};

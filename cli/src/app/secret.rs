@@ -12,7 +12,7 @@ mod role;
 pub(crate) mod service_references;
 mod uses;
 
-use mezzo_marathon_model::role_flag;
+use mezzo_apps_model::role_flag;
 use mezzo_types::{SecretName, UNRESERVED_ROLE, normalize_registry_host};
 use serde_json::json;
 

@@ -2,11 +2,11 @@
 
 use std::net::IpAddr;
 
-use mezzo_marathon_model::api::{
+use mezzo_apps_model::api::{
     AgentReason, AppStatus, AutoscaleStatus, Explanation, Instance, NetworkStatus, PREFIX,
     Rebalance, ScalingDecision,
 };
-use mezzo_marathon_model::{App, PathId};
+use mezzo_apps_model::{App, PathId};
 use serde::Serialize;
 use serde_json::json;
 

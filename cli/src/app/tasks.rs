@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use mezzo_access::SchedulerKind;
-use mezzo_marathon_model::PathId;
-use mezzo_marathon_model::api::{Instance, InstanceState};
+use mezzo_apps_model::PathId;
+use mezzo_apps_model::api::{Instance, InstanceState};
 use mezzo_sdk::v1::Task;
 use mezzo_sdk::v1::master::response::GetTasks;
 use mezzo_sdk::{Master, is_terminal, scheduler_candidates};

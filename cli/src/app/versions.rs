@@ -1,7 +1,7 @@
 //! `mezzo app versions` and `mezzo app rollback`.
 
-use mezzo_marathon_model::api::{PREFIX, Rollback};
-use mezzo_marathon_model::{App, AppChange, PathId, Timestamp};
+use mezzo_apps_model::api::{PREFIX, Rollback};
+use mezzo_apps_model::{App, AppChange, PathId, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 

@@ -1,8 +1,8 @@
 //! `mezzo app volumes`.
 
 use hyper::Method;
-use mezzo_marathon_model::PathId;
-use mezzo_marathon_model::api::{PREFIX, Volume, VolumeState};
+use mezzo_apps_model::PathId;
+use mezzo_apps_model::api::{PREFIX, Volume, VolumeState};
 
 use super::client::{Client, RequestError};
 use super::defaults::RelativeId;

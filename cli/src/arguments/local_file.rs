@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Component, Path};
 
-use mezzo_marathon_model::{ConfigFile, FileModeError};
+use mezzo_apps_model::{ConfigFile, FileModeError};
 use mezzo_types::{TemplateError, check_template};
 
 use crate::output::failure::{Failure, warn};

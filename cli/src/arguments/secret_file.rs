@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use mezzo_marathon_model::{FileMode, FileModeError};
+use mezzo_apps_model::{FileMode, FileModeError};
 
 /// A value of the form `SECRET:PATH[:mode=OCTAL]`.
 #[derive(Clone, Debug)]

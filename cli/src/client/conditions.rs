@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::fmt;
 
-use mezzo_marathon_model::api::SilentAgent;
+use mezzo_apps_model::api::SilentAgent;
 use mezzo_sdk::v1::agent_condition::suspicion;
 use mezzo_sdk::v1::master::response::GetAgents;
 use mezzo_sdk::v1::{AgentCondition, AgentInfo, Task};

@@ -1,9 +1,9 @@
 //! `mezzo users`.
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
+use mezzo_apps_model::PathId;
 use mezzo_authorization::{Grant, GrantError, PermissionSet};
 use mezzo_enrollment::{Client, Purpose, User};
-use mezzo_marathon_model::PathId;
 use serde::Serialize;
 
 use super::tokens::{self, Expiry};

@@ -10,8 +10,8 @@ use futures::future::select_all;
 use mezzo_access::{create_owner_writable, protected_directory};
 use mezzo_agent::Shutdown;
 use mezzo_agent_sys::is_rootless;
+use mezzo_apps::Server;
 use mezzo_atomic_file::Draft;
-use mezzo_marathon::Server;
 use mezzo_scheduler_shell::PortChoice;
 use mezzo_sdk::IdentityFlags;
 use mezzo_telemetry::{Heartbeat, init_logging};
@@ -138,7 +138,7 @@ struct AgentFlags {
 #[derive(Debug, Parser)]
 struct SchedulerFlags {
     #[command(flatten)]
-    flags: mezzo_marathon::Flags,
+    flags: mezzo_apps::Flags,
 }
 
 #[derive(Debug, Parser)]
@@ -411,7 +411,7 @@ async fn bind_scheduler(
     // After a crash, the next `mezzo dev` waits until the lease has expired.
     let defaults = SchedulerFlags::try_parse_from(["marathon", "--lease-timeout=2secs"])
         .map_err(|error| Failure::from_error("invalid flags for the app scheduler", &error))?;
-    let flags = mezzo_marathon::Flags {
+    let flags = mezzo_apps::Flags {
         shell: mezzo_scheduler_shell::Flags {
             master: master.to_string(),
             identity,

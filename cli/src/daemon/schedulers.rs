@@ -23,7 +23,7 @@ stderr.";
 #[command(mut_args(|flag| add_variable_of("MARATHON", flag)), after_help = AFTER_HELP)]
 pub(crate) struct AppFlags {
     #[command(flatten)]
-    pub(crate) scheduler: mezzo_marathon::Flags,
+    pub(crate) scheduler: mezzo_apps::Flags,
     #[command(flatten)]
     logging: Logging,
 }
@@ -49,7 +49,7 @@ struct Logging {
 pub(crate) async fn run_apps(global: &Global, mut flags: AppFlags) -> Result<(), Failure> {
     let (manager, signals) = prepare(global, &flags.logging, &mut flags.scheduler.shell)?;
     let server =
-        mezzo_marathon::Server::bind(flags.scheduler, PortChoice::Exact).await.map_err(failure)?;
+        mezzo_apps::Server::bind(flags.scheduler, PortChoice::Exact).await.map_err(failure)?;
     let shutdown = until_interrupted(manager.clone(), signals, server.address());
     server.run(manager.heartbeat(), Box::new(announce), Box::pin(shutdown)).await.map_err(failure)
 }

@@ -167,8 +167,8 @@ fn prometheus_discovers_instances_and_scrapes_scheduler() {
 
     let metrics = fixture.expect(200, "GET", "/metrics/prometheus", &Value::Null).body;
     let exported = metrics.lines().filter_map(|line| line.strip_prefix("# TYPE "));
-    let catalog = include_str!("../../../frameworks/marathon/src/catalog.tsv");
-    let of_router = include_str!("../../../frameworks/router/daemon/src/catalog.tsv");
+    let catalog = include_str!("../../../frameworks/apps/src/catalog.tsv");
+    let of_router = include_str!("../../../router/daemon/src/catalog.tsv");
     assert_eq!(
         exported.clone().filter(|family| !family.starts_with("mezzo_router_")).count(),
         catalog.lines().filter(|row| !row.starts_with('#')).count()

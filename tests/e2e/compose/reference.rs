@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::Result;
-use mezzo_marathon_compose::{Options, Translation, translate, yaml_documents};
+use mezzo_apps_compose::{Options, Translation, translate, yaml_documents};
 use mezzo_tests_harness::{installed, output};
 use mezzo_types::ADDRESS_VARIABLES_SWITCH;
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 //! Definitions of apps, jobs and groups.
 
-use mezzo_marathon_model::api::ApplyMode;
-use mezzo_marathon_model::{App, Launch, Parser, PathId, Settings};
+use mezzo_apps_model::api::ApplyMode;
+use mezzo_apps_model::{App, Launch, Parser, PathId, Settings};
 use serde_json::{Value, json};
 
 /// An accepted app yields a task, can be stored, and is unchanged when a client writes it back.
@@ -27,7 +27,7 @@ pub(crate) fn definitions(data: &[u8]) {
 
 pub(crate) fn seeds() -> Vec<Vec<u8>> {
     let seeds = [
-        include_str!("../../../frameworks/marathon/model/tests/definitions/complete.json"),
+        include_str!("../../../frameworks/apps/model/tests/definitions/complete.json"),
         r#"{"id":"a","ports":[0,80],"uris":["b.zip"],"container":{"docker":{"image":"c","network":"BRIDGE","portMappings":[{}]}}}"#,
         r#"{"id":"a","cmd":"bc","ipAddress":{"networkName":"d","discovery":{"ports":[{"number":53}]}}}"#,
         r#"{"id":"a","enforceRole":true,"groups":[{"id":"b","dependencies":["../c"],"apps":[{"id":"d","args":["e"]}]}]}"#,

@@ -4,9 +4,9 @@ mod shorthand;
 
 use std::collections::BTreeMap;
 
-use mezzo_marathon_core as apps;
-use mezzo_marathon_model::api::ApplyMode;
-use mezzo_marathon_model::{Parser, Settings};
+use mezzo_apps_core as apps;
+use mezzo_apps_model::api::ApplyMode;
+use mezzo_apps_model::{Parser, Settings};
 use mezzo_proto::v1;
 use mezzo_services_core as services;
 use mezzo_services_core::api::{Changes, PackageSource};

@@ -29,7 +29,7 @@ pub(super) fn resources(data: &[u8]) {
 /// Checks that only the empty label selector matches an app without labels.
 pub(super) fn label_selectors(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
-    let Ok(selector) = text.parse::<mezzo_marathon::LabelSelector>() else { return };
+    let Ok(selector) = text.parse::<mezzo_apps::LabelSelector>() else { return };
     assert_eq!(selector.matches(&Default::default()), text.trim().is_empty(), "{text:?}");
 }
 

@@ -1,4 +1,4 @@
-/** Messages of the app scheduler. `frameworks/marathon/model` documents their fields. */
+/** Messages of the app scheduler. `frameworks/apps/model` documents their fields. */
 
 import { shellQuote } from "../format";
 import type { App, DeploymentAction, DeploymentStep } from "../generated/apps";

@@ -13,9 +13,9 @@ use super::tutorial::{Scrape, matches};
 /// Catalog of the metrics that both daemons export.
 const SHARED: &str = "crates/telemetry/src/catalog.tsv";
 pub const MASTER: &str = "master/src/metrics/catalog.tsv";
-pub const MARATHON: &str = "frameworks/marathon/src/catalog.tsv";
+pub const MARATHON: &str = "frameworks/apps/src/catalog.tsv";
 pub const SERVICES: &str = "frameworks/services/src/catalog.tsv";
-pub const ROUTER: &str = "frameworks/router/daemon/src/catalog.tsv";
+pub const ROUTER: &str = "router/daemon/src/catalog.tsv";
 pub const AGENT: &str = "agent/src/metrics/catalog.tsv";
 
 /// The declared metrics of one daemon.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mezzo_marathon_model::{LoadMetric, Seconds};
+use mezzo_apps_model::{LoadMetric, Seconds};
 use mezzo_types::parse_seconds;
 use serde_json::{Value, json};
 

@@ -1,6 +1,6 @@
 //! The flags for the image and the volumes.
 
-use mezzo_marathon_model::ExternalVolume;
+use mezzo_apps_model::ExternalVolume;
 use serde_json::{Value, json};
 
 use super::Draft;

@@ -1,6 +1,6 @@
 //! The flags for configuration files.
 
-use mezzo_marathon_model::ConfigFile;
+use mezzo_apps_model::ConfigFile;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

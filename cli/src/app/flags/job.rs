@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mezzo_marathon_model::Seconds;
+use mezzo_apps_model::Seconds;
 use mezzo_sdk::Port;
 use serde_json::json;
 

@@ -1,6 +1,6 @@
 //! The flags for the network and its allowed clients, and the default network of new apps.
 
-use mezzo_marathon_model::AllowFrom;
+use mezzo_apps_model::AllowFrom;
 use mezzo_types::{BRIDGE_NETWORK, CLUSTER_NETWORK, HOST_NETWORK, is_cluster_network};
 use serde_json::{Value, json};
 
@@ -94,8 +94,8 @@ fn join(name: &str, draft: &mut Draft) {
 #[cfg(test)]
 mod tests {
     use clap::Parser as _;
-    use mezzo_marathon_model::api::ApplyMode;
-    use mezzo_marathon_model::{App, Parser, Settings};
+    use mezzo_apps_model::api::ApplyMode;
+    use mezzo_apps_model::{App, Parser, Settings};
 
     use super::*;
     use crate::app::flags::{ServiceFlags, TaskFlags};

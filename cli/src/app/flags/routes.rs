@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mezzo_marathon_model::{Route, RouteProtocol, Seconds};
+use mezzo_apps_model::{Route, RouteProtocol, Seconds};
 use mezzo_types::parse_seconds;
 
 use super::Draft;

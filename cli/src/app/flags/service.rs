@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mezzo_marathon_model::{HealthCheck, HealthCommand, HealthProtocol, Seconds};
+use mezzo_apps_model::{HealthCheck, HealthCommand, HealthProtocol, Seconds};
 use mezzo_sdk::{CheckPort, Port};
 use mezzo_types::parse_seconds;
 use serde_json::{Value, json};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mezzo_marathon_model::PathId;
+use mezzo_apps_model::PathId;
 use serde_json::{Value, json};
 
 use super::container::ContainerFlags;

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use mezzo_marathon_model::PathId;
-use mezzo_marathon_model::api::{AppRoute, AppStatus, PREFIX};
-use mezzo_marathon_model::certificates::CertificateState;
-use mezzo_marathon_model::routing::Overview;
+use mezzo_apps_model::PathId;
+use mezzo_apps_model::api::{AppRoute, AppStatus, PREFIX};
+use mezzo_apps_model::certificates::CertificateState;
+use mezzo_apps_model::routing::Overview;
 use tokio::time::timeout;
 
 use super::{statuses, watch};

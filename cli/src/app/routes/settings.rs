@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use hyper::Method;
-use mezzo_marathon_model::RouteKey;
-use mezzo_marathon_model::api::PREFIX;
-use mezzo_marathon_model::routing::{PortRanges, RouterSettings};
+use mezzo_apps_model::RouteKey;
+use mezzo_apps_model::api::PREFIX;
+use mezzo_apps_model::routing::{PortRanges, RouterSettings};
 
 use super::{app_names, overview};
 use crate::app::client::{Client, SchedulerFlag};

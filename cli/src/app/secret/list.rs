@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mezzo_marathon_model::api::{SecretUse, SecretUseKind};
+use mezzo_apps_model::api::{SecretUse, SecretUseKind};
 use mezzo_sdk::Master;
 use mezzo_sdk::v1::secrets::SecretInfo;
 use serde::Serialize;

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use mezzo_marathon_model::api::{SecretUse, SecretUseKind};
-use mezzo_marathon_model::{MissingSecret, role_flag};
+use mezzo_apps_model::api::{SecretUse, SecretUseKind};
+use mezzo_apps_model::{MissingSecret, role_flag};
 use mezzo_sdk::Master;
 use mezzo_types::{SecretName, UNRESERVED_ROLE};
 use serde::Serialize;

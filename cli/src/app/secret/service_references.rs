@@ -1,7 +1,7 @@
 //! Names the apps that a change of a service affects. The change has succeeded, so failed lookups are ignored.
 
-use mezzo_marathon_model::api::{SecretUse, SecretUseKind};
-use mezzo_marathon_model::{referenced_service, role_flag};
+use mezzo_apps_model::api::{SecretUse, SecretUseKind};
+use mezzo_apps_model::{referenced_service, role_flag};
 use mezzo_sdk::Master;
 use mezzo_services_core::api::ServiceStatus;
 use mezzo_types::SERVICE_SCHEME;

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use hyper::Method;
 use mezzo_access::SchedulerKind;
-use mezzo_marathon_model::PathId;
-use mezzo_marathon_model::api::{Defaults, PREFIX, SecretUse};
+use mezzo_apps_model::PathId;
+use mezzo_apps_model::api::{Defaults, PREFIX, SecretUse};
 use mezzo_sdk::Master;
 use serde::de::IgnoredAny;
 

@@ -1,7 +1,7 @@
 //! The instances of apps and the nodes of services that a drain stops without starting them on another agent.
 
 use mezzo_access::SchedulerKind;
-use mezzo_marathon_model::api::{PREFIX, PinnedInstance};
+use mezzo_apps_model::api::{PREFIX, PinnedInstance};
 use mezzo_sdk::Master;
 use mezzo_sdk::v1::master::response::GetFrameworks;
 use mezzo_services_core::api::ServiceStatus;

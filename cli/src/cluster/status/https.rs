@@ -1,8 +1,8 @@
 //! Reports the certificates of routes.
 
 use mezzo_access::SchedulerKind;
-use mezzo_marathon_model::api::PREFIX;
-use mezzo_marathon_model::certificates::{CertificateState, CertificateStatus};
+use mezzo_apps_model::api::PREFIX;
+use mezzo_apps_model::certificates::{CertificateState, CertificateStatus};
 use mezzo_sdk::v1::master::response::GetFrameworks;
 
 use super::schedulers::ask;

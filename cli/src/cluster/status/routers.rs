@@ -1,9 +1,9 @@
 //! Reports routers that are missing or silent, and routes that no router can serve.
 
 use mezzo_access::SchedulerKind;
+use mezzo_apps_model::api::{AppStatus, PREFIX};
+use mezzo_apps_model::routing::RouterStatus;
 use mezzo_enrollment::Holder;
-use mezzo_marathon_model::api::{AppStatus, PREFIX};
-use mezzo_marathon_model::routing::RouterStatus;
 use mezzo_sdk::v1::master::response::GetFrameworks;
 
 use super::schedulers::ask;

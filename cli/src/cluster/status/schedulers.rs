@@ -2,7 +2,7 @@
 
 use hyper::StatusCode;
 use mezzo_access::SchedulerKind;
-use mezzo_marathon_model::api::{AppStatus, Held, PREFIX};
+use mezzo_apps_model::api::{AppStatus, Held, PREFIX};
 use mezzo_sdk::v1::master::response::GetFrameworks;
 use mezzo_services_core::api::{ServiceState, ServiceStatus};
 use serde::de::DeserializeOwned;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use mezzo_access::SchedulerKind;
-use mezzo_marathon_model::api::AppStatus;
-use mezzo_marathon_model::referenced_service;
+use mezzo_apps_model::api::AppStatus;
+use mezzo_apps_model::referenced_service;
 use mezzo_sdk::v1::secrets::{KeyState, Status};
 use mezzo_sdk::{Master, OperatorError};
 use mezzo_services_core::api::ServiceSecrets;

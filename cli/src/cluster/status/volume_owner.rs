@@ -2,8 +2,8 @@
 //!
 //! Both schedulers give their volumes persistence ids of the form `INSTANCE#NAME`.
 
-use mezzo_marathon_model::api::AppStatus;
-use mezzo_marathon_model::{App, PathId};
+use mezzo_apps_model::api::AppStatus;
+use mezzo_apps_model::{App, PathId};
 use mezzo_services_core::Values;
 use mezzo_services_core::api::ServiceStatus;
 

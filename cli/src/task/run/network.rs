@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::num::NonZeroU16;
 
-use mezzo_marathon_model::AppNames;
+use mezzo_apps_model::AppNames;
 use mezzo_sdk::v1::master::GetNetworkRequest;
 use mezzo_sdk::{Port, Task, v1};
 use mezzo_types::{CLUSTER_NETWORK, PRIMARY_ZONE, PortMapping, is_cluster_network};

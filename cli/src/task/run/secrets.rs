@@ -1,7 +1,7 @@
 //! Checks the secrets of `mezzo run` before it waits for offers.
 
 use mezzo_access::SchedulerKind;
-use mezzo_marathon_model::{MissingSecret, referenced_service};
+use mezzo_apps_model::{MissingSecret, referenced_service};
 use mezzo_sdk::Master;
 
 use super::RunArguments;

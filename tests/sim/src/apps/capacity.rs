@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use mezzo_marathon_core::{InstanceId, QuotaUsage, Quotas};
-use mezzo_marathon_model::PathId;
+use mezzo_apps_core::{InstanceId, QuotaUsage, Quotas};
+use mezzo_apps_model::PathId;
 use mezzo_proto::storage::v1::agent_record::State;
 use mezzo_proto::v1;
 use mezzo_types::{AgentId, Resources};

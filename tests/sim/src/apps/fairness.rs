@@ -7,8 +7,8 @@
 
 use std::collections::BTreeMap;
 
-use mezzo_marathon_core::{Goal, Scheduler};
-use mezzo_marathon_model::{App, PathId};
+use mezzo_apps_core::{Goal, Scheduler};
+use mezzo_apps_model::{App, PathId};
 use mezzo_proto::internal::v1::master_to_agent::Message as ToAgent;
 
 use super::capacity::{Capacity, Machine, thousandths};

@@ -1,9 +1,9 @@
-//! The app scheduler's real state machine (`frameworks/marathon/core`), driven by a model of its shell
+//! The app scheduler's real state machine (`frameworks/apps/core`), driven by a model of its shell
 //! (`frameworks/shell`).
 
 use std::collections::BTreeMap;
 
-use mezzo_marathon_core::{Config, Effect, Input, Scheduler};
+use mezzo_apps_core::{Config, Effect, Input, Scheduler};
 use mezzo_master_core::StreamId;
 use mezzo_proto::v1;
 use mezzo_proto::v1::framework_info::capability::Type as Capability;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use mezzo_marathon_core::{Change, Scheduler};
-use mezzo_marathon_model::{Definitions, Parser, PathId, Settings};
+use mezzo_apps_core::{Change, Scheduler};
+use mezzo_apps_model::{Definitions, Parser, PathId, Settings};
 use mezzo_master_core::{Input, OperatorCommand};
 use mezzo_proto::v1;
 use mezzo_proto::v1::maintenance::{Schedule, Window};

@@ -1,0 +1,128 @@
+//! Decides which hosts have a record, and whose order runs next.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use mezzo_apps_model::{PathId, Timestamp};
+use mezzo_toolkit::Shares;
+
+use super::{Acme, Host};
+use crate::Job;
+use crate::records::{Journal, Record, host_key};
+
+/// Maximum number of hosts with a record. The top-level groups get shares of this number.
+const HOSTS_MAX: usize = 2000;
+/// Maximum number of jobs that run at the same time.
+const JOBS_MAX: usize = 4;
+/// New orders are limited to a burst, and then to one per interval. Let's Encrypt allows 300 in three hours.
+const ORDER_BURST: u32 = 100;
+const ORDER_INTERVAL: Duration = Duration::from_mins(1);
+
+/// The hosts that routes need a certificate from ACME for, with their tenants.
+type Wanted<'a> = BTreeMap<&'a String, &'a PathId>;
+
+impl Acme {
+    /// Starts the jobs that are due, and returns the time at which the next job becomes due.
+    pub fn review(
+        &mut self,
+        now: Timestamp,
+        wanted: &Wanted<'_>,
+        journal: &mut Journal,
+        jobs: &mut VecDeque<Job>,
+    ) -> Option<Timestamp> {
+        self.admit(wanted);
+        self.prune(now, wanted, journal);
+        let account = self.enabled_account()?.clone();
+        let mut due = Vec::new();
+        let mut deadlines = Vec::new();
+        for (name, host) in &mut self.hosts {
+            if wanted.contains_key(name) && account.allows(name) && !self.running.contains_key(name)
+            {
+                host.clamp_times(now);
+                match host.due(&account.settings.directory) {
+                    time if time > now => deadlines.push(time),
+                    _ => due.push(name.clone()),
+                }
+            }
+        }
+        self.sort_by_priority(&mut due, wanted);
+        due.truncate(JOBS_MAX.saturating_sub(self.running.len()));
+        for host in due {
+            let order = self.hosts[&host].order.clone();
+            if order.is_none() && !self.take_permit(now, journal) {
+                deadlines.push(now.plus(ORDER_INTERVAL));
+                break;
+            }
+            self.running.insert(host.clone(), self.generation);
+            let account = account.clone();
+            jobs.push_back(match order {
+                Some(order) => Job::Finish { host, account, order },
+                None => Job::Open { host, account },
+            });
+        }
+        deadlines.into_iter().min()
+    }
+
+    /// Gives each new host a record, as far as its tenant's share allows.
+    fn admit(&mut self, wanted: &Wanted<'_>) {
+        self.refused.clear();
+        let mut shares = Shares::new(HOSTS_MAX);
+        for tenant in self.hosts.keys().filter_map(|name| wanted.get(name)) {
+            shares.take(tenant, 1);
+        }
+        for (&name, tenant) in wanted {
+            if self.hosts.contains_key(name) || self.obstacle(name).is_some() {
+                continue;
+            }
+            if let Err(excess) = shares.check(tenant, 1) {
+                self.refused.insert(name.clone(), excess);
+            } else {
+                shares.take(tenant, 1);
+                self.hosts.insert(name.clone(), Host::default());
+            }
+        }
+    }
+
+    /// Keeps the records of removed routes as long as possible, because authorities limit equal certificates.
+    fn prune(&mut self, now: Timestamp, wanted: &Wanted<'_>, journal: &mut Journal) {
+        let mut unused = Vec::new();
+        for (name, host) in &self.hosts {
+            if !wanted.contains_key(name) && !self.running.contains_key(name) {
+                unused.push((host.useful_until(), name.clone()));
+            }
+        }
+        unused.sort();
+        for (useful_until, name) in unused {
+            if useful_until < now || self.hosts.len() > HOSTS_MAX {
+                self.hosts.remove(&name);
+                journal.delete(host_key(&name));
+            }
+        }
+    }
+
+    /// Open orders come first. The tenants with the fewest due hosts follow, so that a flood of routes delays only its
+    /// own tenant. Within a tenant, renewals precede first orders.
+    fn sort_by_priority(&self, due: &mut [String], wanted: &Wanted<'_>) {
+        let mut counts: BTreeMap<&PathId, usize> = BTreeMap::new();
+        for name in due.iter() {
+            *counts.entry(wanted[name]).or_default() += 1;
+        }
+        due.sort_by_cached_key(|name| {
+            let host = &self.hosts[name];
+            (host.order.is_none(), counts[wanted[name]], host.issued.is_none(), host.useful_until())
+        });
+    }
+
+    /// Returns whether a new order may start now, and counts that order.
+    fn take_permit(&mut self, now: Timestamp, journal: &mut Journal) -> bool {
+        let limit = now.plus(ORDER_INTERVAL * ORDER_BURST);
+        self.refilled_at = self.refilled_at.clamp(now, limit);
+        let later = self.refilled_at.plus(ORDER_INTERVAL);
+        if later > limit {
+            return false;
+        }
+        self.refilled_at = later;
+        journal.put(&Record::Pace(later));
+        true
+    }
+}

@@ -1,0 +1,209 @@
+//! The state machine, which passes inputs to its parts.
+
+mod choice;
+mod status;
+
+use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
+
+use mezzo_apps_model::certificates::{AcmeSettings, CertificateSet, CertificateUpdate};
+use mezzo_apps_model::{PathId, Route, Timestamp};
+
+use crate::acme::Acme;
+use crate::copies::Copies;
+use crate::demand::Demand;
+use crate::handovers::Handovers;
+use crate::records::{Journal, Record};
+use crate::{Account, CopyError, Job, Outcome, SecretCopy, SecretId};
+
+/// Maximum time between two reviews. Certificates follow the wall clock, whose jumps no timer reports.
+const REVIEW_INTERVAL: Duration = Duration::from_mins(5);
+/// Maximum number of records in one write, which keeps the write below the masters' limit.
+const BATCH_RECORDS_MAX: usize = 64;
+
+/// The certificates of all routes, during one term of the leading scheduler.
+#[derive(Default)]
+pub struct Certificates {
+    demand: Demand,
+    acme: Acme,
+    copies: Copies,
+    handovers: Handovers,
+    journal: Journal,
+    jobs: VecDeque<Job>,
+    /// The reason why nothing can be stored.
+    suspension: Option<String>,
+    is_recovering: bool,
+    published: CertificateSet,
+    /// The times of the last and the next review. `None` after an input.
+    reviews: Option<(Timestamp, Timestamp)>,
+}
+
+impl Certificates {
+    /// Adds a stored record. The value is empty if the masters could not decrypt it.
+    pub fn restore(&mut self, key: String, value: &[u8]) {
+        self.reviews = None;
+        self.journal.unreadable.remove(&key);
+        match serde_json::from_slice(value) {
+            Ok(Record::Account { account, is_enabled }) => {
+                self.acme.account = Some(account);
+                self.acme.is_enabled = is_enabled;
+            }
+            Ok(Record::Pace(time)) => self.acme.refilled_at = time,
+            Ok(Record::Host(name, host)) => _ = self.acme.hosts.insert(name, host),
+            Ok(Record::Secret(id, copy)) => self.copies.restore(id, copy),
+            Ok(Record::Handover(host, handover)) => {
+                _ = self.handovers.active.insert(host, handover)
+            }
+            // The error could quote a private key.
+            Err(_) => _ = self.journal.unreadable.insert(key),
+        }
+    }
+
+    /// Returns the keys of the records that [`restore`](Self::restore) could not use.
+    pub fn unreadable_records(&self) -> &BTreeSet<String> {
+        &self.journal.unreadable
+    }
+
+    /// Postpones all writes and jobs while there is a `reason`. The known certificates keep serving.
+    pub fn set_suspension(&mut self, reason: Option<String>) {
+        self.suspension = reason;
+        self.reviews = None;
+    }
+
+    /// Returns the reason why writes and jobs are postponed.
+    pub fn suspension(&self) -> Option<&str> {
+        self.suspension.as_deref()
+    }
+
+    /// Sets whether the routers may have routes that the scheduler lacks, as after a restore from a backup.
+    pub fn set_recovering(&mut self, is_recovering: bool) {
+        if self.is_recovering != is_recovering {
+            self.is_recovering = is_recovering;
+            self.reviews = None;
+        }
+    }
+
+    /// Replaces the stored routes of an app. Only these routes cause orders.
+    pub fn set_routes(&mut self, app: &PathId, role: &str, routes: &[Route]) {
+        if self.demand.set(app, role, routes) {
+            self.reviews = None;
+        }
+    }
+
+    /// Returns the settings while ACME is on.
+    pub fn acme_settings(&self) -> Option<&AcmeSettings> {
+        Some(&self.acme.enabled_account()?.settings)
+    }
+
+    /// Returns the last account, even while ACME is off.
+    pub fn account(&self) -> Option<&Account> {
+        self.acme.account.as_ref()
+    }
+
+    /// Turns ACME on or changes its settings, and retries the failed orders.
+    pub fn enable_acme(&mut self, account: Account) {
+        self.acme.enable(account, &mut self.journal);
+        self.reviews = None;
+    }
+
+    /// Ends orders and renewals. The issued certificates keep serving.
+    pub fn disable_acme(&mut self) {
+        self.acme.set_enabled(false, &mut self.journal);
+        self.reviews = None;
+    }
+
+    /// Checks that copies of all these secrets can be stored.
+    ///
+    /// # Errors
+    /// A limit would be exceeded.
+    pub fn check_room(&self, ids: &BTreeSet<SecretId>) -> Result<(), CopyError> {
+        self.copies.check_room(ids)
+    }
+
+    /// Serves `copy` on all routes that name the secret. Check the room and the hosts first.
+    pub fn accept(&mut self, id: SecretId, copy: SecretCopy) {
+        self.copies.accept(id, copy, &mut self.journal);
+        self.reviews = None;
+    }
+
+    /// Handles the result of a job.
+    pub fn handle(&mut self, now: Timestamp, outcome: Outcome) {
+        self.reviews = None;
+        let Self { acme, copies, journal, .. } = self;
+        match outcome {
+            Outcome::Opened { host, order } => {
+                acme.finish_job(host, journal, |host| host.order = Some(order));
+            }
+            Outcome::Issued { host, certificate } => {
+                let directory = acme.directory().to_owned();
+                acme.finish_job(host, journal, |host| host.succeed(now, certificate, directory));
+            }
+            Outcome::OrderFailed { host, kind, message } => {
+                acme.finish_job(host, journal, |host| host.fail(now, kind, &message));
+            }
+            Outcome::Loaded { id, copy } => copies.loaded(now, id, copy, journal),
+            Outcome::LoadFailed { id, message } => copies.load_failed(now, id, message),
+        }
+    }
+
+    /// Acts on the inputs so far and on the time, and returns the updates for the routers.
+    pub fn handle_timeout(&mut self, now: Timestamp) -> Vec<CertificateUpdate> {
+        if self.reviews.is_some_and(|(last, next)| (last..next).contains(&now)) {
+            return Vec::new();
+        }
+        self.handovers.update(now, &self.demand, &self.acme, &mut self.journal);
+        let latest = now.plus(REVIEW_INTERVAL);
+        let due = if self.suspension.is_none() { self.review(now) } else { None };
+        self.reviews = Some((now, due.map_or(latest, |due| due.min(latest))));
+        let set = self.choose_all(now);
+        if set == self.published {
+            return Vec::new();
+        }
+        let updates = set.updates_since(&self.published);
+        self.published = set;
+        updates
+    }
+
+    /// Returns the time until the next call of [`handle_timeout`](Self::handle_timeout).
+    pub fn poll_timeout(&self, now: Timestamp) -> Duration {
+        self.reviews.map_or(Duration::ZERO, |(_, next)| next.since(now).min(REVIEW_INTERVAL))
+    }
+
+    /// Returns the next keys to write with their values, or with `None` to delete them.
+    pub fn unstored(&self) -> Vec<(String, Option<Vec<u8>>)> {
+        if self.suspension.is_some() {
+            return Vec::new();
+        }
+        let changes = self.journal.changes.iter().take(BATCH_RECORDS_MAX);
+        changes.map(|(key, value)| (key.clone(), value.clone())).collect()
+    }
+
+    /// Confirms the write of [`unstored`](Self::unstored). No input may come between the two calls.
+    pub fn mark_stored(&mut self) {
+        for _ in 0..BATCH_RECORDS_MAX {
+            self.journal.changes.pop_first();
+        }
+    }
+
+    /// Returns the next job once all records are stored, so that no crash can undo a delay or lose a private key.
+    pub fn poll_job(&mut self) -> Option<Job> {
+        if self.journal.changes.is_empty() { self.jobs.pop_front() } else { None }
+    }
+
+    /// Returns the result of all updates so far.
+    pub fn published(&self) -> &CertificateSet {
+        &self.published
+    }
+
+    fn review(&mut self, now: Timestamp) -> Option<Timestamp> {
+        let Self { demand, acme, copies, handovers, journal, jobs, .. } = self;
+        let named = demand.all().filter_map(|(_, _, need)| need.secret.as_ref());
+        let secrets =
+            named.chain(handovers.active.values().map(|handover| &handover.secret)).collect();
+        copies.prune(now, &secrets, journal);
+        copies.load_missing(now, &secrets, jobs);
+        let without_secret = demand.hosts().filter(|(_, need)| need.secret.is_none());
+        let wanted = without_secret.map(|(host, need)| (host, &need.tenant)).collect();
+        acme.review(now, &wanted, journal, jobs)
+    }
+}

@@ -1,0 +1,48 @@
+//! Work for the shell, and its results.
+
+use mezzo_apps_model::certificates::{Challenge, Pem};
+use serde::{Deserialize, Serialize};
+
+use crate::{Account, Certificate, SecretCopy, SecretId};
+
+/// A request to another server. The shell must answer each job with one [`Outcome`] within a bounded time.
+#[derive(Debug)]
+pub enum Job {
+    /// Creates an order and a private key, but does not start the validation.
+    Open { host: String, account: Account },
+    /// Takes an order from any of its states to the certificate.
+    Finish { host: String, account: Account, order: Order },
+    /// Reads a secret from the masters.
+    Load(SecretId),
+}
+
+/// An open order. It is stored before the validation starts, so that the next leader can finish it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Order {
+    pub url: String,
+    /// The private key of the future certificate.
+    pub key: Pem,
+    /// `None` if the authority remembers an earlier validation.
+    pub challenge: Option<Challenge>,
+}
+
+/// The result of a [`Job`].
+#[derive(Debug)]
+pub enum Outcome {
+    Opened { host: String, order: Order },
+    Issued { host: String, certificate: Certificate },
+    OrderFailed { host: String, kind: FailureKind, message: String },
+    Loaded { id: SecretId, copy: SecretCopy },
+    LoadFailed { id: SecretId, message: String },
+}
+
+/// The effect of a failure on the next attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FailureKind {
+    /// The next attempt continues the order, for which the authority may already have issued a certificate.
+    Temporary,
+    /// Like `Temporary`, with the longest delay.
+    RateLimited,
+    /// The next attempt needs a new order.
+    Rejected,
+}

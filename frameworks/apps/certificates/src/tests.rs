@@ -1,0 +1,178 @@
+//! Tests of the state machine, with a store and a clock in memory.
+
+mod orders;
+mod secrets;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use mezzo_apps_model::certificates::{AcmeSettings, CertificateState, Challenge};
+use mezzo_apps_model::{Route, Timestamp};
+
+use crate::*;
+
+const HOST: &str = "shop.example.org";
+const DAY: Duration = Duration::from_hours(24);
+
+#[derive(Default)]
+struct Leader {
+    core: Certificates,
+    now: Timestamp,
+    store: BTreeMap<String, Vec<u8>>,
+    routes: BTreeMap<&'static str, Vec<Route>>,
+}
+
+fn account(directory: &str) -> Account {
+    let settings = AcmeSettings {
+        directory: directory.to_owned(),
+        email: "ops@example.org".to_owned(),
+        domains: vec!["example.org".to_owned()],
+        agree_tos: true,
+        directory_ca: None,
+    };
+    Account { settings, credentials: format!("account at {directory}") }
+}
+
+fn order() -> Order {
+    let challenge = Challenge { token: "token".to_owned(), answer: "answer".to_owned() };
+    Order { url: "url".to_owned(), key: "key".to_owned().into(), challenge: Some(challenge) }
+}
+
+impl Leader {
+    /// Starts with ACME on, and with a route for [`HOST`].
+    fn new() -> Leader {
+        let mut leader = Leader::default();
+        leader.wait(1000 * DAY);
+        leader.core.enable_acme(account("ca"));
+        leader.route("/shop/web", &[HOST], None);
+        leader
+    }
+
+    /// The app's role is its top-level group.
+    fn route(&mut self, app: &'static str, hosts: &[impl AsRef<str>], secret: Option<&str>) {
+        let routes = hosts.iter().map(|host| Route {
+            certificate: secret.map(str::to_owned),
+            ..format!("https://{}", host.as_ref()).parse().unwrap()
+        });
+        self.routes.insert(app, routes.collect());
+    }
+
+    fn remove(&mut self, app: &'static str) {
+        self.routes.insert(app, Vec::new());
+    }
+
+    fn wait(&mut self, time: Duration) {
+        self.now = self.now.plus(time);
+    }
+
+    fn round(&mut self) -> Vec<Job> {
+        for (app, routes) in &self.routes {
+            self.core.set_routes(&app.parse().unwrap(), app.split('/').nth(1).unwrap(), routes);
+        }
+        self.core.handle_timeout(self.now);
+        while !self.core.unstored().is_empty() {
+            assert!(self.core.poll_job().is_none(), "a job must wait for the write");
+            for (key, value) in self.core.unstored() {
+                match value {
+                    Some(value) => self.store.insert(key, value),
+                    None => self.store.remove(&key),
+                };
+            }
+            self.core.mark_stored();
+        }
+        std::iter::from_fn(|| self.core.poll_job()).collect()
+    }
+
+    /// Answers jobs until none is left, and returns the hosts of the new orders.
+    fn settle(&mut self, failure: Option<FailureKind>) -> Vec<String> {
+        let mut ordered = Vec::new();
+        let mut jobs = self.round();
+        while !jobs.is_empty() {
+            assert!(jobs.len() <= 4);
+            let outcome = match (jobs.remove(0), failure) {
+                (Job::Open { host, .. }, _) => {
+                    ordered.push(host.clone());
+                    Outcome::Opened { host, order: order() }
+                }
+                (Job::Finish { host, .. }, None) => {
+                    Outcome::Issued { certificate: self.certificate(&host), host }
+                }
+                (Job::Finish { host, .. }, Some(kind)) => {
+                    Outcome::OrderFailed { host, kind, message: "refused".to_owned() }
+                }
+                (Job::Load(id), _) => Outcome::LoadFailed { id, message: "no secret".to_owned() },
+            };
+            self.core.handle(self.now, outcome);
+            jobs.extend(self.round());
+        }
+        ordered
+    }
+
+    fn fail_over(&mut self) {
+        self.core = Certificates::default();
+        for (key, value) in &self.store {
+            self.core.restore(key.clone(), value);
+        }
+    }
+
+    /// Returns a certificate for 90 days, whose text is its name.
+    fn certificate(&self, name: &str) -> Certificate {
+        Certificate {
+            pem: name.to_owned().into(),
+            names: vec![name.to_owned()],
+            not_before: self.now,
+            not_after: self.now.plus(90 * DAY),
+        }
+    }
+
+    fn served(&self, host: &str) -> Option<&str> {
+        Some(self.core.published().pem(host)?.expose())
+    }
+
+    fn state(&self) -> CertificateState {
+        self.core.status(HOST, self.now).unwrap().state
+    }
+}
+
+#[test]
+fn reads_records_of_first_release() {
+    let time = r#""2026-12-31T00:00:00.000Z""#;
+    let certificate =
+        format!(r#"{{"pem":"p","names":["a"],"not_before":{time},"not_after":{time}}}"#);
+    let mut core = Certificates::default();
+    for record in [
+        r#"{"pace":TIME}"#,
+        r#"{"handover":["a",{"tenant":"/","secret":{"role":"*","reference":"tls"}}]}"#,
+        r#"{"account":{"is_enabled":true,"account":{"credentials":"c",
+            "settings":{"directory":"d","email":"e","domains":["a"],"agreeTos":true,"directoryCa":null}}}}"#,
+        r#"{"secret":[{"role":"*","reference":"tls"},{"version":1,"certificate":CERTIFICATE}]}"#,
+        r#"{"host":["a",{"issued":{"certificate":CERTIFICATE,"directory":"d","renew_at":TIME},
+            "order":{"url":"u","key":"k","challenge":{"token":"t","answer":"a"}},
+            "error":"e","failures":1,"failed_at":[TIME]}]}"#,
+    ] {
+        let value = record.replace("TIME", time).replace("CERTIFICATE", &certificate);
+        core.restore("key".to_owned(), value.as_bytes());
+        assert!(core.unreadable_records().is_empty(), "{record}");
+    }
+}
+
+#[test]
+fn undecryptable_records_cause_no_order_and_leave_routers_their_certificates() {
+    let mut leader = Leader::new();
+    leader.settle(None);
+    let stored = leader.store.clone();
+    leader.core = Certificates::default();
+    for key in stored.keys() {
+        leader.core.restore(key.clone(), &[]);
+    }
+    leader.core.set_suspension(Some("wrong key".to_owned()));
+    assert!(leader.round().is_empty() && leader.core.published().is_partial);
+    assert_eq!(leader.store, stored);
+
+    for (key, value) in stored {
+        leader.core.restore(key, &value);
+    }
+    leader.core.set_suspension(None);
+    assert!(leader.round().is_empty() && !leader.core.published().is_partial);
+    assert_eq!(leader.served(HOST), Some(HOST));
+}

@@ -1,0 +1,140 @@
+//! Reads files and small directories of the user's machine.
+
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+use mezzo_apps_model::{ConfigFile, FILES_MAX};
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LocalError {
+    #[error("could not read {0}: {1}")]
+    Read(PathBuf, io::Error),
+    #[error("{0} is not a regular file")]
+    NotAFile(PathBuf),
+    #[error("{0} is not text in UTF-8")]
+    NotText(PathBuf),
+    #[error("{path} is larger than {} KiB; keep it in the image, and remove the mount", ConfigFile::BYTES_MAX >> 10)]
+    TooLarge { path: PathBuf },
+    #[error(
+        "{0} has more than {FILES_MAX} entries; put code into the image, and data into a named volume"
+    )]
+    TooManyEntries(PathBuf),
+    #[error(
+        "{0} is missing or empty; local paths become read-only copies, so use a named volume for data"
+    )]
+    Empty(PathBuf),
+    #[error("the link {0} leads out of the mounted directory; mount its target separately")]
+    ForeignLink(PathBuf),
+}
+
+/// The copy of a local file or directory.
+#[derive(Default)]
+pub(crate) struct Tree {
+    /// The files with their local paths.
+    pub files: Vec<(PathBuf, ConfigFile)>,
+    /// The targets of the directories that their files do not imply: the top directory, and empty directories.
+    pub directories: Vec<String>,
+}
+
+impl Tree {
+    /// Reads the file or directory `source`, which the container gets at `target`. Skips the targets that other mounts cover.
+    pub fn read(
+        source: &Path,
+        target: &str,
+        is_covered: impl Fn(&str) -> bool,
+    ) -> Result<Tree, LocalError> {
+        let root = match source.canonicalize() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                return Err(LocalError::Empty(source.to_owned()));
+            }
+            root => root.map_err(unreadable(source))?,
+        };
+        let mut tree = Tree::default();
+        let mut pending = vec![(source.to_owned(), target.to_owned())];
+        let mut count = 0;
+        while let Some((path, target)) = pending.pop() {
+            if is_covered(&target) {
+                continue;
+            }
+            // A link in a cloned repository must not upload the user's private files.
+            if !path.canonicalize().map_err(unreadable(&path))?.starts_with(&root) {
+                return Err(LocalError::ForeignLink(path));
+            }
+            if !path.is_dir() {
+                let file = config_file(&path, target)?;
+                tree.files.push((path, file));
+                continue;
+            }
+            let names = list(&path)?;
+            count += names.len();
+            if count > FILES_MAX {
+                return Err(LocalError::TooManyEntries(source.to_owned()));
+            }
+            pending.extend(
+                names.iter().rev().map(|name| (path.join(name), format!("{target}/{name}"))),
+            );
+            if names.is_empty() || path == source {
+                tree.directories.push(target);
+            }
+        }
+        // Git cannot store an empty directory, so a directory for data often has a placeholder.
+        let is_placeholder = |path: &Path| {
+            [".gitkeep", ".gitignore", ".keep"].iter().any(|name| path.ends_with(name))
+        };
+        if source.is_dir() && tree.files.iter().all(|(path, _)| is_placeholder(path)) {
+            return Err(LocalError::Empty(source.to_owned()));
+        }
+        Ok(tree)
+    }
+}
+
+/// Returns the sorted names in a directory, and stops after the first name beyond the limit.
+fn list(directory: &Path) -> Result<Vec<String>, LocalError> {
+    let mut names = Vec::new();
+    for entry in fs::read_dir(directory).map_err(unreadable(directory))?.take(FILES_MAX + 1) {
+        let entry = entry.map_err(unreadable(directory))?;
+        names.push(entry.file_name().into_string().map_err(|_| LocalError::NotText(entry.path()))?);
+    }
+    names.sort();
+    Ok(names)
+}
+
+/// Keeps only the executable bit, because the other bits depend on the umask with which the project was cloned.
+pub(crate) fn config_file(path: &Path, target: String) -> Result<ConfigFile, LocalError> {
+    let mut file = ConfigFile::new(target, read(path)?);
+    #[cfg(unix)]
+    let is_executable =
+        std::os::unix::fs::MetadataExt::mode(&path.metadata().map_err(unreadable(path))?) & 0o100
+            != 0;
+    #[cfg(not(unix))]
+    let is_executable = file.content.starts_with("#!");
+    if is_executable {
+        file.mode = "0555".parse().ok();
+    }
+    Ok(file)
+}
+
+pub(crate) fn read(path: &Path) -> Result<Vec<u8>, LocalError> {
+    // Opening a named pipe would block.
+    if !path.metadata().map_err(unreadable(path))?.is_file() {
+        return Err(LocalError::NotAFile(path.to_owned()));
+    }
+    let mut content = Vec::new();
+    let file = File::open(path).map_err(unreadable(path))?;
+    file.take(ConfigFile::BYTES_MAX as u64 + 1)
+        .read_to_end(&mut content)
+        .map_err(unreadable(path))?;
+    if content.len() > ConfigFile::BYTES_MAX {
+        return Err(LocalError::TooLarge { path: path.to_owned() });
+    }
+    Ok(content)
+}
+
+pub(crate) fn read_text(path: &Path) -> Result<String, LocalError> {
+    String::from_utf8(read(path)?).map_err(|_| LocalError::NotText(path.to_owned()))
+}
+
+fn unreadable(path: &Path) -> impl FnOnce(io::Error) -> LocalError {
+    move |error| LocalError::Read(path.to_owned(), error)
+}

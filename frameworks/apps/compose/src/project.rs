@@ -1,0 +1,245 @@
+//! The file as a whole: its variables, its name, and the services of the active profiles.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use mezzo_apps_model::PathId;
+use mezzo_apps_model::routing::PortRanges;
+use serde_json::Value;
+
+use crate::content::Content;
+use crate::env_file::{self, Format};
+use crate::node::Node;
+use crate::report::Report;
+use crate::variables::{Scope, Variables};
+use crate::volume::NamedVolume;
+use crate::{Translation, service};
+
+pub(crate) const PIPE_REMEDY: &str =
+    "let Docker combine the files: `docker compose config | mezzo app apply -f -`";
+const PROJECT_VARIABLE: &str = "COMPOSE_PROJECT_NAME";
+
+/// The inputs of a translation apart from the file.
+#[derive(Clone, Default)]
+pub struct Options {
+    /// The absolute path of the file's directory.
+    pub directory: PathBuf,
+    /// The variables of the user's shell.
+    pub environment: BTreeMap<String, String>,
+    /// Files that replace `.env`.
+    pub env_files: Vec<PathBuf>,
+    /// The active profiles; empty for those in `COMPOSE_PROFILES`.
+    pub profiles: Vec<String>,
+    /// The group of the user's role, or the root group.
+    pub base: PathId,
+    /// The group of the apps, relative to `base`; `None` for the project's name.
+    pub group: Option<String>,
+    /// The ports that new TCP routes may have; `None` for all ports.
+    pub allowed_ports: Option<PortRanges>,
+    /// The ports of the existing TCP routes, which stay valid even if they are no longer allowed.
+    pub routed_ports: BTreeSet<u16>,
+    /// True for `mezzo dev`, where an agent's loopback address is that of the user's machine.
+    pub is_dev: bool,
+}
+
+/// The parts of a file that services refer to.
+pub(crate) struct Project<'a> {
+    /// The prefix of the names of volumes.
+    pub name: String,
+    pub group: PathId,
+    pub options: &'a Options,
+    pub variables: Variables,
+    /// The services of all profiles.
+    pub all_services: &'a Value,
+    /// The services of the active profiles.
+    pub services: BTreeMap<String, Node<'a>>,
+    pub networks: BTreeMap<String, Node<'a>>,
+    pub volumes: BTreeMap<String, NamedVolume<'a>>,
+    pub secrets: BTreeMap<String, Content<'a>>,
+    pub configs: BTreeMap<String, Content<'a>>,
+}
+
+/// Returns whether a document is a Compose file, and not a definition in Marathon's notation.
+pub fn is_compose(document: &Value) -> bool {
+    let has_key = |key: &str| document.get(key).is_some();
+    // The translation reports the common misspelling.
+    !has_key("id") && ["services", "service", "include"].into_iter().any(has_key)
+}
+
+/// Translates a Compose file, and reads the local files that it names. Check the result's errors.
+pub fn translate(mut document: Value, options: &Options) -> Translation {
+    let report = &Report::default();
+    let mut variables = read_variables(options, report);
+    let name =
+        project_name(&document, options, Scope { variables: &variables, path: "name", report });
+    variables.insert(PROJECT_VARIABLE.to_owned(), name.clone());
+    Scope { variables: &variables, path: "", report }.interpolate(&mut document);
+
+    let root = Node { value: &document, path: String::new(), report };
+    root.refuse(&["include"], PIPE_REMEDY);
+    root.refuse(&["models"], "run the model as a service");
+    // The specification gives the version no meaning.
+    root.get("version");
+    let services = root.get("services");
+    let project = Project {
+        group: group(&name, options, &root.get("name")),
+        services: active_services(&services, options, &variables),
+        all_services: services.value,
+        networks: section(&root.get("networks"), network),
+        volumes: section(&root.get("volumes"), NamedVolume::read),
+        secrets: section(&root.get("secrets"), Content::read),
+        configs: section(&root.get("configs"), Content::read),
+        options,
+        name,
+        variables,
+    };
+    let translation = translate_services(&project, &services);
+    Translation { messages: report.finish(), ..translation }
+}
+
+fn translate_services(project: &Project<'_>, services: &Node<'_>) -> Translation {
+    let mut translation = Translation { group: project.group.clone(), ..Translation::default() };
+    for (name, node) in services.entries() {
+        let mut output = &mut Translation::default();
+        let id = project.id_of(&name).unwrap_or_default();
+        if id.is_root() {
+            node.error("the name must have 1 to 63 letters, digits, '-' or '_'");
+        } else if translation.ids.insert(id.clone()) {
+            output = &mut translation;
+        } else {
+            node.error(format!("another service also gets the id {id}; rename this service"));
+        }
+        // A service without a usable id is read only for its errors.
+        if project.services.contains_key(&name) {
+            service::translate(project, &name, &id, &node, output);
+        }
+    }
+    if project.services.is_empty() {
+        services.error("has no active service; add a service, or pass --profile");
+    }
+    translation
+}
+
+impl Project<'_> {
+    pub fn id_of(&self, service: &str) -> Option<PathId> {
+        self.group.join(&label(service)).ok().filter(|id| *id != self.group)
+    }
+
+    /// Resolves a path of the user's machine.
+    pub fn local_path(&self, text: &str) -> PathBuf {
+        let home = self.variables.get("HOME").or(self.variables.get("USERPROFILE"));
+        let path = match (Path::new(text).strip_prefix("~"), home) {
+            (Ok(rest), Some(home)) => Path::new(home).join(rest),
+            _ => self.options.directory.join(text),
+        };
+        path.components().collect()
+    }
+}
+
+/// Turns a name into a segment of an id.
+pub(crate) fn label(name: &str) -> String {
+    name.to_ascii_lowercase().replace(['_', '.', '/'], "-").trim_matches('-').to_owned()
+}
+
+/// The shell's variables override those of the files.
+fn read_variables(options: &Options, report: &Report) -> Variables {
+    let mut files = options.env_files.clone();
+    let default = options.directory.join(".env");
+    if files.is_empty() && default.is_file() {
+        files.push(default);
+    }
+    let origin = Node { value: &Value::Null, path: "--env-file".to_owned(), report };
+    let mut variables = Variables::new();
+    for file in files {
+        env_file::read(&file, Format::Default, &origin, &options.environment, &mut variables);
+    }
+    variables.extend(options.environment.clone());
+    variables
+}
+
+/// Chooses the name as Docker does. `--group` takes the place of `--project-name`.
+fn project_name(document: &Value, options: &Options, scope: Scope<'_>) -> String {
+    let candidates = [
+        options.group.as_ref().map(|group| group.replace('/', "_")),
+        scope.variables.get(PROJECT_VARIABLE).cloned(),
+        document["name"].as_str().and_then(|name| scope.expand(name)),
+        options.directory.file_name().map(|name| name.to_string_lossy().into_owned()),
+    ];
+    let mut name =
+        candidates.into_iter().flatten().find(|name| !name.is_empty()).unwrap_or_default();
+    name.retain(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_');
+    name.trim_start_matches(['-', '_']).to_ascii_lowercase()
+}
+
+/// A project that has the name of the user's role gets the role's group, and not `/shop/shop`.
+fn group(name: &str, options: &Options, origin: &Node<'_>) -> PathId {
+    let path = options.group.clone().unwrap_or_else(|| label(name));
+    match options.base.join(&path) {
+        _ if name.is_empty() => {
+            origin.error("the project needs a name; set this key, or pass --group NAME")
+        }
+        _ if path.parse().as_ref() == Ok(&options.base) => {}
+        Ok(group) => return group,
+        Err(error) => origin.error(format!("'{path}' cannot be a group: {error}")),
+    }
+    options.base.clone()
+}
+
+fn active_services<'a>(
+    services: &Node<'a>,
+    options: &Options,
+    variables: &Variables,
+) -> BTreeMap<String, Node<'a>> {
+    let mut wanted = Vec::from_iter(options.profiles.iter().map(String::as_str));
+    if wanted.is_empty()
+        && let Some(list) = variables.get("COMPOSE_PROFILES")
+    {
+        wanted.extend(list.split(',').map(str::trim).filter(|name| !name.is_empty()));
+    }
+    let mut unused = wanted.clone();
+    let mut active = BTreeMap::new();
+    for (name, node) in services.entries() {
+        // `get` would report the other keys of an inactive service as unknown.
+        let profiles = Node {
+            value: &node.value["profiles"],
+            path: format!("{}.profiles", node.path),
+            ..node
+        }
+        .texts();
+        let selects = |name: &&str| *name == "*" || profiles.iter().any(|profile| profile == name);
+        unused.retain(|name| !selects(name));
+        match profiles.first() {
+            Some(first) if !wanted.iter().any(selects) => {
+                node.note(format!("is skipped without --profile {first}"))
+            }
+            _ => {
+                active.insert(name, node);
+            }
+        }
+    }
+    for name in unused {
+        services.warn(format!("no service has the profile '{name}'"));
+    }
+    active
+}
+
+fn section<'a, T>(node: &Node<'a>, read: fn(Node<'a>) -> T) -> BTreeMap<String, T> {
+    node.entries().into_iter().map(|(name, entry)| (name, read(entry))).collect()
+}
+
+fn network(node: Node<'_>) -> Node<'_> {
+    // The cluster network does the work of these drivers, and accepts further tasks.
+    if !matches!(node.get("driver").text().as_deref(), None | Some("bridge" | "overlay")) {
+        node.refuse(&["driver"], "use bridge or overlay, or `network_mode: host`");
+    }
+    node.get("attachable");
+    node.get("name");
+    node.ignore(&["internal"], "all services can reach the internet");
+    node.ignore(
+        &["external"],
+        "the apps of other groups are always reachable as APP.GROUP.mezzo.internal",
+    );
+    let settings = ["driver_opts", "enable_ipv4", "enable_ipv6", "ipam", "labels"];
+    node.ignore(&settings, "all services join the cluster network");
+    node
+}

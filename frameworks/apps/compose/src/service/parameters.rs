@@ -1,0 +1,149 @@
+//! The keys that become Docker parameters, which are the long options of `docker run`.
+
+use mezzo_apps_model::{App, Container, Docker, Parameter};
+
+use super::Service;
+use crate::node::Node;
+
+/// Keys with one value, and their parameters.
+const SCALARS: [(&str, &str); 8] = [
+    ("cgroup", "cgroupns"),
+    ("hostname", "hostname"),
+    ("ipc", "ipc"),
+    ("pid", "pid"),
+    ("runtime", "runtime"),
+    ("stop_signal", "stop-signal"),
+    ("user", "user"),
+    ("working_dir", "workdir"),
+];
+/// Keys with a list, and the parameters of their items.
+const LISTS: [(&str, &str); 8] = [
+    ("cap_add", "cap-add"),
+    ("cap_drop", "cap-drop"),
+    ("dns", "dns"),
+    ("dns_opt", "dns-option"),
+    ("dns_search", "dns-search"),
+    ("group_add", "group-add"),
+    ("security_opt", "security-opt"),
+    ("tmpfs", "tmpfs"),
+];
+/// Keys that are false by default, and their parameters.
+const SWITCHES: [(&str, &str); 4] = [
+    ("privileged", "privileged"),
+    ("read_only", "read-only"),
+    ("stdin_open", "interactive"),
+    ("tty", "tty"),
+];
+
+impl Service<'_> {
+    /// Adds a parameter. Checks it alone, so that an error names its origin.
+    pub(super) fn parameter(&mut self, key: &str, value: String, origin: &Node<'_>) {
+        let parameter = Parameter { key: key.to_owned(), value };
+        let docker = Docker {
+            image: "any".to_owned(),
+            parameters: vec![parameter.clone()],
+            ..Docker::default()
+        };
+        let container = Some(Container { docker: Some(docker), ..Container::default() });
+        match (App { container, ..App::default() }).container_request() {
+            Ok(request) if request.logs.ignored.is_empty() => {
+                if request.is_root_equivalent() {
+                    origin.warn("needs the permission to run tasks as root of the machine");
+                }
+                self.push("container/docker/parameters", parameter);
+            }
+            Ok(_) => origin
+                .warn("has no effect, because logs are always files, which `mezzo app logs` reads"),
+            Err(error) => origin.error(error),
+        }
+    }
+
+    /// Adds a parameter if `origin` is set. Its value follows `prefix`.
+    fn copy_parameter(&mut self, key: &str, prefix: &str, origin: &Node<'_>) {
+        if let Some(value) = origin.text() {
+            self.parameter(key, format!("{prefix}{value}"), origin);
+        }
+    }
+}
+
+pub(super) fn write(service: &mut Service<'_>) {
+    let node = service.node;
+    for (key, parameter) in SCALARS {
+        service.copy_parameter(parameter, "", &node.get(key));
+    }
+    for (key, parameter) in LISTS {
+        if matches!(key, "dns" | "dns_search") && node.value["network_mode"] != "host" {
+            node.ignore(&[key], "the names of services need the agent's DNS settings");
+            continue;
+        }
+        for item in node.get(key).items() {
+            service.copy_parameter(parameter, "", &item);
+        }
+    }
+    for (key, parameter) in SWITCHES {
+        if node.get(key).is_true() {
+            service.parameter(parameter, true.to_string(), &node.get(key));
+        }
+    }
+    // As in Docker, the command is PID 1 by default. Images with s6-overlay depend on that.
+    service.parameter("init", node.get("init").is_true().to_string(), node);
+    if let Some(bytes) = node.get("shm_size").bytes() {
+        service.parameter("shm-size", bytes.to_string(), &node.get("shm_size"));
+    }
+    let logging = node.get("logging");
+    service.copy_parameter("log-driver", "", &logging.get("driver"));
+    for (name, option) in logging.get("options").entries() {
+        service.copy_parameter("log-opt", &format!("{name}="), &option);
+    }
+    for (name, limit) in node.get("ulimits").entries() {
+        if limit.value.is_object() {
+            let soft = limit.get("soft").required().text().unwrap_or_default();
+            service.copy_parameter(
+                "ulimit",
+                &format!("{name}={soft}:"),
+                &limit.get("hard").required(),
+            );
+        } else {
+            service.copy_parameter("ulimit", &format!("{name}="), &limit);
+        }
+    }
+    for entry in node.get("devices").items() {
+        if let Some(device) = device(&entry) {
+            service.parameter("device", device, &entry);
+        }
+    }
+    extra_hosts(service, &node.get("extra_hosts"));
+}
+
+/// Returns `SOURCE:TARGET:PERMISSIONS` for both notations.
+fn device(entry: &Node<'_>) -> Option<String> {
+    let [source, target, permissions] = if entry.value.is_object() {
+        [entry.get("source").required(), entry.get("target"), entry.get("permissions")]
+            .map(|part| part.text())
+    } else {
+        let text = entry.text()?;
+        [0, 1, 2].map(|index| text.splitn(3, ':').nth(index).map(str::to_owned))
+    };
+    let source = source?;
+    Some(format!(
+        "{source}:{}:{}",
+        target.as_ref().unwrap_or(&source),
+        permissions.as_deref().unwrap_or("rwm")
+    ))
+}
+
+fn extra_hosts(service: &mut Service<'_>, hosts: &Node<'_>) {
+    if hosts.value.is_object() {
+        for (name, addresses) in hosts.entries() {
+            for address in addresses.items() {
+                service.copy_parameter("add-host", &format!("{name}="), &address);
+            }
+        }
+        return;
+    }
+    for item in hosts.items() {
+        if let Some(text) = item.text() {
+            service.parameter("add-host", text.replacen([':', '='], "=", 1), &item);
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! A service's `secrets` and `configs`.
+
+use std::collections::BTreeMap;
+
+use mezzo_apps_model::{ConfigFile, FileMode};
+use mezzo_types::{FileRequest, SECRET_BYTES_MAX, SecretName};
+use serde_json::json;
+
+use super::Service;
+use crate::content::{Content, Source};
+use crate::local;
+use crate::node::Node;
+
+/// An item of `secrets` or `configs`.
+struct Reference<'a> {
+    key: String,
+    content: &'a Content<'a>,
+    target: String,
+    mode: Option<FileMode>,
+}
+
+pub(super) fn write(service: &mut Service<'_>) {
+    let project = service.project;
+    for item in service.node.get("secrets").items() {
+        if let Some(reference) = Reference::read(&item, &project.secrets, "/run/secrets")
+            && let Some(name) = secret_name(service, &reference)
+        {
+            mount_secret(service, &reference.key, &name, &reference);
+        }
+    }
+    for item in service.node.get("configs").items() {
+        if let Some(reference) = Reference::read(&item, &project.configs, "") {
+            mount_config(service, &reference);
+        }
+    }
+}
+
+impl<'a> Reference<'a> {
+    /// A relative target is in `directory`.
+    fn read(
+        item: &Node<'_>,
+        section: &'a BTreeMap<String, Content<'a>>,
+        directory: &str,
+    ) -> Option<Reference<'a>> {
+        let mut target = None;
+        let mut mode = None;
+        let mut source = item.clone();
+        if item.value.is_object() {
+            item.ignore(&["uid", "gid"], "the file belongs to the service's `user`");
+            target = item.get("target").text();
+            mode = item
+                .get("mode")
+                .mode(FileRequest::MODE_MAX)
+                .and_then(|bits| format!("{bits:o}").parse().ok());
+            source = item.get("source").required();
+        }
+        let key = source.text()?;
+        let Some(content) = section.get(&key) else {
+            return source.fail(format!("'{key}' must be declared at the top level of the file"));
+        };
+        let target = target.unwrap_or_else(|| key.clone());
+        let target = if target.starts_with('/') { target } else { format!("{directory}/{target}") };
+        Some(Reference { key, content, target, mode })
+    }
+}
+
+/// Returns the name in the masters' store, and records the value of a secret that is not external.
+fn secret_name(service: &mut Service<'_>, reference: &Reference<'_>) -> Option<String> {
+    let origin = &reference.content.node;
+    let value = match reference.content.source(&reference.key, service.project)? {
+        Source::External(name) => return Some(name),
+        Source::Text(text) => text.into_bytes(),
+        Source::File(path) => match local::read(&path) {
+            Ok(value) => {
+                service.output.uploads.insert(path);
+                value
+            }
+            Err(error) => return origin.fail(error),
+        },
+    };
+    if !(1..=SECRET_BYTES_MAX).contains(&value.len()) {
+        return origin
+            .fail(format!("has {} bytes, but must have 1 to {SECRET_BYTES_MAX}", value.len()));
+    }
+    // The prefix keeps a file from overwriting a secret that a user has stored.
+    let Ok(SecretName { name, version: None }) =
+        format!("compose{}/{}", service.project.group, reference.key).parse()
+    else {
+        return origin.fail("the name must consist of letters, digits, '-', '_' and '.'");
+    };
+    service.output.secrets.insert(name.clone(), value);
+    Some(name)
+}
+
+fn mount_secret(service: &mut Service<'_>, key: &str, name: &str, reference: &Reference<'_>) {
+    service.field("secrets")[key] = json!({ "source": name });
+    service.push("container/volumes", json!({ "containerPath": reference.target, "secret": key }));
+    if let Some(mode) = reference.mode {
+        service.field("mezzo/secretFileModes")[&reference.target] = json!(mode);
+    }
+}
+
+fn mount_config(service: &mut Service<'_>, reference: &Reference<'_>) {
+    let Reference { key, content, target, mode } = reference;
+    let file = match content.source(key, service.project) {
+        None => return,
+        // Only the store of secrets holds content outside a definition.
+        Some(Source::External(name)) => {
+            return mount_secret(service, &format!("config:{key}"), &name, reference);
+        }
+        Some(Source::Text(text)) => Ok(ConfigFile::new(target.clone(), text.into_bytes())),
+        Some(Source::File(path)) => {
+            service.output.uploads.insert(path.clone());
+            local::config_file(&path, target.clone())
+        }
+    };
+    match file {
+        Ok(file) => {
+            service.push("mezzo/files", ConfigFile { mode: mode.or(file.mode), ..file });
+        }
+        Err(error) => content.node.error(error),
+    }
+}

@@ -1,0 +1,247 @@
+//! The meaning of translations, and their messages. The suite `compose` compares the notations with Docker Compose.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+use mezzo_apps_model::api::ApplyMode;
+use mezzo_apps_model::{App, Launch, Parser, Route, Settings};
+use serde_json::json;
+
+use crate::{Message, Options, Translation, translate, yaml_documents};
+
+fn read_in(directory: &Path, text: &str) -> Translation {
+    let options = Options { directory: directory.to_owned(), ..Options::default() };
+    translate(yaml_documents(text).unwrap().remove(0), &options)
+}
+
+fn read(text: &str) -> Translation {
+    read_in(Path::new("/nowhere/shop"), text)
+}
+
+/// Returns the apps as the scheduler reads them.
+fn apps(translation: &Translation) -> Vec<App> {
+    assert_eq!(translation.messages.errors, BTreeSet::new());
+    let settings = Settings { default_role: "shop".to_owned(), ..Settings::default() };
+    Parser::new(&settings, &None)
+        .apply(json!(translation.definitions), ApplyMode::Replace)
+        .unwrap()
+        .apps
+}
+
+fn app(keys: &str) -> App {
+    apps(&read(&format!("services: {{a: {{image: a, {keys}}}}}"))).remove(0)
+}
+
+fn paths(messages: &BTreeSet<Message>) -> String {
+    Vec::from_iter(messages.iter().map(|message| message.path.trim_start_matches("services.")))
+        .join(" ")
+}
+
+#[test]
+fn reports_all_errors_with_their_paths() {
+    let translation = read(
+        r#"
+        volume: {}
+        volumes: {data: }
+        services:
+          a: {build: ., ports: ["80:80", 70000], enviroment: [], volumes: ["data:/a"], cap_add: [FLY]}
+          b:
+            image: ${TAG:?set it}
+            command: one && two
+            depends_on: [c]
+            deploy: {resources: {limits: {memory: much, cpu: 1}}}
+            volumes: ["data:/a", "/run/docker.sock:/b", "./missing:/c", "other:/d"]
+            x-mezzo: {route: [a.example]}
+        "#,
+    );
+    assert_eq!(
+        paths(&translation.messages.errors),
+        "a.build a.cap_add[0] a.enviroment a.ports[1] b.command b.depends_on[0] \
+         b.deploy.resources.limits.cpu b.deploy.resources.limits.memory b.image b.volumes[1] \
+         b.volumes[2] b.volumes[3] b.x-mezzo.route volume volumes.data"
+    );
+    assert!(translation.messages.errors.iter().any(|error| error.text.ends_with("'environment'?")));
+}
+
+#[test]
+fn warns_about_settings_that_do_less_than_in_docker() {
+    let translation = read(
+        "networks: {back: }\n\
+         services: {a: {image: a$TAG, sysctls: [a=1], dns: 192.0.2.1, volumes: [/cache], logging: {driver: gelf}}, \
+         b: {image: b, networks: [back]}}",
+    );
+    assert_eq!(apps(&translation).len(), 2);
+    assert_eq!(
+        paths(&translation.messages.warnings),
+        "networks a.dns a.image a.logging.driver a.sysctls a.volumes[0]"
+    );
+}
+
+#[test]
+fn group_is_below_the_role() {
+    for (base, group, expected) in [
+        ("/", None, "/my-shop"),
+        ("/team", None, "/team/my-shop"),
+        ("/my-shop", None, "/my-shop"),
+        ("/team", Some("staging"), "/team/staging"),
+        ("/team", Some("/other"), "/other"),
+    ] {
+        let options = Options {
+            base: base.parse().unwrap(),
+            group: group.map(str::to_owned),
+            ..Options::default()
+        };
+        assert_eq!(translate(json!({ "name": "my_shop" }), &options).group.as_str(), expected);
+    }
+}
+
+#[test]
+fn routes_only_public_tcp_ports() {
+    let app = app(
+        r#"ports: ["127.0.0.1:1:1", "8000:80", "8001:80", "53:53/udp", {target: 53, published: 53, mode: host}]"#,
+    );
+    assert_eq!(Vec::from_iter(app.ports().map(|port| port.host_port)), [None, Some(0), Some(53)]);
+    assert_eq!(app.mezzo.routes, [Route::tcp(8000, 1), Route::tcp(8001, 1)]);
+    assert_eq!(app.health_checks[0].port_index, Some(1));
+    assert_eq!(app.upgrade_strategy.minimum_health_capacity, 0.0);
+}
+
+#[test]
+fn extension_adds_routes_and_fields() {
+    let app = app("ports: ['90:90'], expose: [80], \
+         x-mezzo: {routes: [{host: a.example, portIndex: 1, certificate: ''}], disk: 5}");
+    assert_eq!((app.mezzo.routes.len(), app.disk), (2, 5.0));
+    assert!(app.ports().all(|port| port.host_port == Some(0)));
+}
+
+#[test]
+fn exec_check_needs_no_shell() {
+    let task =
+        app(r#"healthcheck: {test: [CMD, /ready, "it's #1", ""]}"#).task_info(&Launch::default());
+    let command = task.health_check.unwrap().command.unwrap();
+    assert!(!command.shell());
+    assert_eq!(command.arguments, ["/ready", "it's #1", ""]);
+}
+
+#[test]
+fn only_services_that_end_become_jobs() {
+    assert!(app("restart: 'no'").mezzo.runs_on_deploy());
+    assert_eq!(app("restart: 'no', expose: [80]").mezzo.restart.unwrap().attempts, 0);
+    let awaited = "services: {a: {image: a}, \
+         b: {profiles: [p], depends_on: {a: {condition: service_completed_successfully}}}}";
+    assert!(apps(&read(awaited))[0].mezzo.runs_on_deploy());
+}
+
+#[test]
+fn update_replaces_as_many_instances_as_parallelism_says() {
+    for replicas in 3..50 {
+        let strategy = |order| {
+            let config = format!("update_config: {{parallelism: 3, order: {order}}}");
+            app(&format!("deploy: {{replicas: {replicas}, {config}}}")).upgrade_strategy
+        };
+        let count = f64::from(replicas);
+        assert_eq!((count * strategy("stop-first").minimum_health_capacity).ceil(), count - 3.0);
+        assert_eq!((count * strategy("start-first").maximum_over_capacity).floor(), 3.0);
+    }
+}
+
+#[test]
+fn translates_placement_and_memory() {
+    let app = app(
+        "mem_limit: 1.5g, deploy: {placement: {constraints: [node.role==worker, node.hostname != a.b]}}",
+    );
+    assert_eq!(app.constraints, [["hostname", "UNLIKE", r"a\.b"]]);
+    assert_eq!(app.mem, 1536.0);
+}
+
+#[test]
+fn aliases_omit_the_names_of_other_services() {
+    let translation = read(
+        "services: {my_db: {image: a, container_name: pg, hostname: web}, \
+         web: {image: a, links: ['my_db:sql']}}",
+    );
+    assert_eq!(json!(apps(&translation)[0].mezzo.aliases), json!(["my_db", "pg", "sql"]));
+    assert_eq!(paths(&translation.messages.warnings), "my_db.hostname");
+}
+
+#[test]
+fn volume_with_a_driver_is_shared_only_by_several_writers() {
+    for (mode, is_shared) in [("ro", false), ("rw", true)] {
+        let apps = apps(&read(&format!(
+            "volumes: {{up: {{driver: rclone}}}}\nservices: {{a: {{image: a, volumes: ['up:/a']}}, \
+             b: {{image: a, volumes: ['up:/a:{mode}']}}}}"
+        )));
+        let volume = apps[0].volumes()[0].external.as_ref().unwrap();
+        assert_eq!((volume.name.as_str(), volume.shared), ("shop_up", is_shared));
+        assert_eq!(apps[0].upgrade_strategy.minimum_health_capacity, 0.0);
+    }
+}
+
+#[test]
+fn orphans_exclude_inactive_services_and_other_apps() {
+    let translation = read("services: {a: {image: a}, b: {profiles: [debug]}}");
+    let of_compose = |id: &str| App { id: id.parse().unwrap(), ..app("") };
+    assert!(translation.is_orphan(&of_compose("/shop/c")));
+    assert!(!translation.is_orphan(&of_compose("/shop/b")));
+    assert!(!translation.is_orphan(&of_compose("/shop/staging/c")));
+    assert!(!translation.is_orphan(&App { id: "/shop/c".parse().unwrap(), ..App::default() }));
+}
+
+#[test]
+#[cfg(unix)]
+fn refuses_directories_that_cannot_be_copied() {
+    let project = tempfile::tempdir().unwrap();
+    let path = |name: &str| project.path().join(name);
+    for name in ["data", "leak", "loop", "large"] {
+        fs::create_dir(path(name)).unwrap();
+    }
+    fs::write(path("data/.gitkeep"), "").unwrap();
+    fs::write(path("large/file"), vec![0; 1 << 20]).unwrap();
+    std::os::unix::fs::symlink("/etc/passwd", path("leak/link")).unwrap();
+    std::os::unix::fs::symlink(".", path("loop/link")).unwrap();
+    for (name, reason) in
+        [("data", "empty"), ("leak", "leads out"), ("loop", "links"), ("large", "larger")]
+    {
+        let text = format!("services: {{a: {{image: a, volumes: ['./{name}:/a']}}}}");
+        let errors = read_in(project.path(), &text).messages.errors;
+        assert!(errors.first().unwrap().text.contains(reason), "{errors:?}");
+    }
+}
+
+#[test]
+fn service_reaches_itself_by_name_before_it_is_ready() {
+    assert_eq!(app("").container_request().unwrap().hostname.as_deref(), Some("a"));
+    let replica =
+        app("scale: 2, healthcheck: {test: 'curl http://a/'}").container_request().unwrap();
+    assert_eq!(replica.hostname.as_deref(), Some("a-0"));
+    assert_eq!(replica.dns.hosts, [("a".to_owned(), Some([127, 0, 0, 1].into()))]);
+}
+
+#[test]
+fn refuses_changes_that_would_leave_data_behind_or_never_end() {
+    let renamed = "b: {image: a, volumes: ['up:/a']}";
+    let second_writer = format!("{renamed}, a: {{image: a, volumes: ['up:/a'], depends_on: [b]}}");
+    for (driver, services, path) in
+        [("local", renamed, "b.volumes"), ("rclone", &second_writer, "a.volumes")]
+    {
+        let file = |services| {
+            read(&format!("volumes: {{up: {{driver: {driver}}}}}\nservices: {{{services}}}"))
+        };
+        let mut changed = file(services);
+        changed.check_volumes(&apps(&file("a: {image: a, volumes: ['up:/a']}")));
+        assert_eq!(paths(&changed.messages.errors), path);
+    }
+}
+
+#[test]
+fn refuses_only_new_ports_that_are_not_allowed() {
+    let options = Options {
+        allowed_ports: "9000".parse().ok(),
+        routed_ports: [9001].into(),
+        ..Options::default()
+    };
+    let service = json!({ "image": "a", "ports": ["9000:1", "9001:1", "9002:1"] });
+    let translation = translate(json!({ "name": "shop", "services": { "a": service } }), &options);
+    assert_eq!(paths(&translation.messages.errors), "a.ports[2]");
+}

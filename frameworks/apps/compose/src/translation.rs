@@ -1,0 +1,67 @@
+//! The result of a translation.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use mezzo_apps_model::{Detail, PathId};
+use serde_json::{Value, json};
+
+use crate::{Message, Messages};
+
+/// The label that marks the apps of Compose files. Its value is the service's name.
+pub(crate) const SERVICE_LABEL: &str = "com.docker.compose.service";
+
+/// The apps and jobs of a Compose file. If it has errors, they lack the invalid settings, and serve only to find more errors.
+#[derive(Default)]
+pub struct Translation {
+    pub group: PathId,
+    /// A definition in Marathon's notation for each service of the active profiles.
+    pub definitions: Vec<Value>,
+    /// The values to store before the deployment, by the names that the definitions use.
+    pub secrets: BTreeMap<String, Vec<u8>>,
+    /// The local files whose content leaves the machine.
+    pub uploads: BTreeSet<PathBuf>,
+    pub messages: Messages,
+    /// The ids of the services of all profiles.
+    pub(crate) ids: BTreeSet<PathId>,
+}
+
+impl Translation {
+    /// Returns the names in [`secrets`](Self::secrets) that the app `id` uses.
+    pub fn secrets_of(&self, id: &PathId) -> Vec<String> {
+        let definition = self.definitions.iter().find(|definition| definition["id"] == id.as_str());
+        let entries = definition.and_then(|definition| definition["secrets"].as_object());
+        let sources =
+            entries.into_iter().flatten().filter_map(|(_, entry)| entry["source"].as_str());
+        sources.filter(|name| self.secrets.contains_key(*name)).map(str::to_owned).collect()
+    }
+
+    /// Writes the version of a secret into the app `id`, so that a new value changes the definition.
+    pub fn pin_secret(&mut self, id: &PathId, name: &str, version: u64) {
+        let definition =
+            self.definitions.iter_mut().find(|definition| definition["id"] == id.as_str());
+        let entries = definition.and_then(|definition| definition["secrets"].as_object_mut());
+        for (_, entry) in entries.into_iter().flatten() {
+            if entry["source"] == name {
+                entry["source"] = json!(format!("{name}@{version}"));
+            }
+        }
+    }
+
+    /// Adds an error that the scheduler has found in the list of [`definitions`](Self::definitions).
+    pub fn add_error(&mut self, detail: &Detail) {
+        let path = match self.service_of(&detail.path) {
+            Some((service, "")) => format!("services.{service}"),
+            Some((service, field)) => format!("services.{service} ({field})"),
+            None => format!("services ({})", detail.path),
+        };
+        self.messages.errors.insert(Message { path, text: detail.errors.join(", and ") });
+    }
+
+    /// Splits a path such as `/(2)/mem` into the service's name and the field.
+    fn service_of<'a>(&self, path: &'a str) -> Option<(&str, &'a str)> {
+        let (index, field) = path.strip_prefix("/(")?.split_once(')')?;
+        let definition = self.definitions.get(index.parse::<usize>().ok()?)?;
+        Some((definition["labels"][SERVICE_LABEL].as_str()?, field))
+    }
+}

@@ -1,0 +1,242 @@
+//! The routes of all apps: those in `mezzo.routes`, and those from the labels of marathon-lb.
+//!
+//! A definition with a refused route is never stored. Labels are different, because `--haproxy-group` can give them a
+//! meaning later. The decisions about labels therefore have their own records, so that all leaders publish the same routes.
+
+mod claims;
+mod error;
+mod review;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use mezzo_apps_model::routing::{RESERVED_PORTS, RouterSettings};
+use mezzo_apps_model::{App, LabelRoutes, PathId, Route, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use self::claims::Claim;
+pub(crate) use self::error::RouteError;
+pub(crate) use self::review::{NewApps, Verdict};
+use super::claims::holders;
+use super::{Catalog, within};
+use crate::context::Context;
+use crate::store::{Snapshot, Store, Table};
+use crate::{Config, Plan};
+
+/// The decision about the labels of one version of an app.
+#[derive(PartialEq, Serialize, Deserialize)]
+struct LabelRecord {
+    app: PathId,
+    version: Timestamp,
+    group: Option<String>,
+    accepted: Vec<Route>,
+    refused: Vec<(Route, String)>,
+}
+
+pub(crate) struct Routes {
+    settings: RouterSettings,
+    haproxy_group: Option<String>,
+    /// The accepted routes of the apps that have any.
+    by_app: BTreeMap<PathId, Vec<Route>>,
+    claims: BTreeSet<(Claim, PathId)>,
+    labels: BTreeMap<PathId, LabelRecord>,
+    /// The apps whose labels ask for routes, but have no record yet.
+    undecided: BTreeSet<PathId>,
+}
+
+impl Routes {
+    pub(super) fn new(snapshot: &mut Snapshot, config: &Config) -> Routes {
+        let stored = snapshot.read(Table::Router).pop();
+        Routes {
+            settings: stored.unwrap_or_else(|| config.default_router_settings.clone()),
+            haproxy_group: config.haproxy_group.clone(),
+            by_app: BTreeMap::new(),
+            claims: BTreeSet::new(),
+            labels: BTreeMap::new(),
+            undecided: BTreeSet::new(),
+        }
+    }
+
+    /// Stores the configured group, or else uses the stored group. A new master's scheduler easily lacks the flag, and
+    /// would otherwise drop all routes from labels when it first leads.
+    fn restore_group(&mut self, snapshot: &mut Snapshot, store: &mut Store) {
+        let stored = snapshot.read::<String>(Table::Haproxy).pop();
+        let group = self.haproxy_group.take().or_else(|| stored.clone());
+        if group != stored {
+            store.put(Table::Haproxy, "group", &group);
+        }
+        self.haproxy_group = group.filter(|name| !name.is_empty());
+    }
+
+    pub fn configure(&mut self, settings: RouterSettings, cx: &mut Context) {
+        cx.store.put(Table::Router, "settings", &settings);
+        self.settings = settings;
+        let ports = self.claims.iter().filter(|(claim, _)| matches!(claim, Claim::Port(_)));
+        cx.changed_endpoints.extend(ports.map(|(_, app)| app.clone()));
+    }
+
+    pub fn check_port(&self, route: &Route) -> Result<(), RouteError> {
+        let allowed = &self.settings.tcp_ports;
+        match route.port.filter(|port| !allowed.contains(*port)) {
+            Some(port) if RESERVED_PORTS.contains(&port) => Err(RouteError::PortReserved),
+            Some(_) => Err(RouteError::PortNotAllowed(allowed.clone())),
+            None => Ok(()),
+        }
+    }
+
+    pub fn has_port(&self, port: u16) -> bool {
+        self.holders(Claim::Port(port)).next().is_some()
+    }
+
+    fn holders(&self, claim: Claim) -> impl Iterator<Item = &PathId> {
+        holders(&self.claims, claim)
+    }
+
+    /// Replaces the routes of an app.
+    fn set(&mut self, id: &PathId, app: Option<&App>, record: Option<LabelRecord>) {
+        for route in self.by_app.remove(id).unwrap_or_default() {
+            self.claims.remove(&(Claim::of(&route), id.clone()));
+        }
+        let defined = app.iter().flat_map(|app| &app.mezzo.routes);
+        for route in defined.chain(record.iter().flat_map(|record| &record.accepted)) {
+            self.claims.insert((Claim::of(route), id.clone()));
+            self.by_app.entry(id.clone()).or_default().push(route.clone());
+        }
+        match record {
+            Some(record) => self.labels.insert(id.clone(), record),
+            None => self.labels.remove(id),
+        };
+        self.undecided.remove(id);
+    }
+}
+
+impl Catalog {
+    /// Returns the routes of an app, including the accepted routes of its labels.
+    pub fn routes(&self, id: &PathId) -> &[Route] {
+        self.routes.by_app.get(id).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the [routes](Self::routes) of all apps, ordered by app.
+    pub fn all_routes(&self) -> impl Iterator<Item = (&Arc<App>, &Route)> {
+        let apps = self.routes.by_app.keys().filter_map(|id| self.app(id));
+        apps.flat_map(move |app| self.routes(&app.id).iter().map(move |route| (app, route)))
+    }
+
+    /// Returns the routes of an app that routers serve: all but the TCP routes whose ports are not allowed.
+    pub fn published_routes(&self, id: &PathId) -> impl Iterator<Item = &Route> + use<'_> {
+        self.routes(id).iter().filter(move |route| self.routes.check_port(route).is_ok())
+    }
+
+    /// Returns the other routes that an app asks for. Each reason continues a sentence about its route.
+    pub fn unpublished_routes(&self, id: &PathId) -> Vec<(Route, String)> {
+        let record = self.routes.labels.get(id);
+        let mut routes = record.map(|record| record.refused.clone()).unwrap_or_default();
+        for route in self.routes(id) {
+            if let Err(error) = self.routes.check_port(route) {
+                routes.push((route.clone(), error.to_string()));
+            }
+        }
+        routes
+    }
+
+    /// Returns the routes that the labels of a definition ask for.
+    pub fn label_routes(&self, app: &App) -> LabelRoutes {
+        app.label_routes(self.routes.haproxy_group.as_deref())
+    }
+
+    /// Returns the settings of `mezzo cluster router`.
+    pub fn router_settings(&self) -> &RouterSettings {
+        &self.routes.settings
+    }
+
+    /// Returns whether apps wait for [`Scheduler::decide_labels`](crate::Scheduler::decide_labels).
+    pub fn has_undecided_labels(&self) -> bool {
+        !self.routes.undecided.is_empty()
+    }
+
+    /// Reads the decisions about labels, and deletes the decisions that a leader with another group has made obsolete.
+    pub(crate) fn restore_routes(&mut self, snapshot: &mut Snapshot, store: &mut Store) {
+        self.routes.restore_group(snapshot, store);
+        for (id, app) in &self.apps {
+            self.routes.set(id, Some(app), None);
+            if !self.label_routes(app).routes.is_empty() {
+                self.routes.undecided.insert(id.clone());
+            }
+        }
+        for record in snapshot.read::<LabelRecord>(Table::Labels) {
+            let is_free = !record.accepted.iter().any(|route| self.is_foreign(&record.app, route));
+            match self.apps.get(&record.app) {
+                Some(app) if is_free && app.version == record.version => {
+                    // Other records stay stored, so that hosts keep their owners if the earlier group returns.
+                    if record.group == self.routes.haproxy_group {
+                        self.routes.set(&app.id, Some(app), Some(record));
+                    }
+                }
+                _ => store.delete(Table::Labels, &record.app),
+            }
+        }
+    }
+
+    /// Returns whether another app has the port of a route, or another group has its host.
+    fn is_foreign(&self, app: &PathId, route: &Route) -> bool {
+        let holder = self.routes.holders(Claim::of(route)).next();
+        holder.is_some_and(|holder| route.port.is_some() || holder.parent() != app.parent())
+    }
+
+    /// Accepts the routes of a plan whose definitions are not stored yet.
+    pub(super) fn commit_routes(&mut self, plan: &Plan, cx: &mut Context) {
+        self.decide(&plan.new_apps(), cx);
+    }
+
+    /// Reviews the refused labels in the groups of a stored plan again, because the plan may have ended their conflicts.
+    pub(super) fn retry_labels(&mut self, plan: &Plan, cx: &mut Context) {
+        let mut ids = BTreeSet::new();
+        for group in BTreeSet::from_iter(plan.apps.keys().filter_map(PathId::parent)) {
+            let refused = within(&self.routes.labels, &group).filter(|record| {
+                !record.refused.is_empty() && record.app.parent().as_ref() == Some(&group)
+            });
+            ids.extend(refused.map(|record| record.app.clone()));
+        }
+        self.decide_stored(&ids, cx);
+    }
+
+    pub(crate) fn decide_labels(&mut self, cx: &mut Context) {
+        let ids = std::mem::take(&mut self.routes.undecided);
+        self.decide_stored(&ids, cx);
+    }
+
+    fn decide_stored(&mut self, ids: &BTreeSet<PathId>, cx: &mut Context) {
+        let apps = Vec::from_iter(ids.iter().filter_map(|id| self.app(id)).cloned());
+        self.decide(&apps.iter().map(|app| (&app.id, Some(&**app))).collect(), cx);
+    }
+
+    fn decide(&mut self, apps: &NewApps<'_>, cx: &mut Context) {
+        let mut records = BTreeMap::new();
+        let labeled =
+            self.review_routes(apps).into_iter().filter(|verdict| verdict.index.is_none());
+        for Verdict { app, route, refusal, .. } in labeled {
+            let record = records.entry(&app.id).or_insert_with(|| LabelRecord {
+                app: app.id.clone(),
+                version: app.version,
+                group: self.routes.haproxy_group.clone(),
+                accepted: Vec::new(),
+                refused: Vec::new(),
+            });
+            match refusal {
+                None => record.accepted.push(route),
+                Some(error) => record.refused.push((route, error.to_string())),
+            }
+        }
+        for (&id, &app) in apps {
+            let record = records.remove(id);
+            if record.as_ref() != self.routes.labels.get(id) {
+                cx.changed_endpoints.insert(id.clone());
+                match &record {
+                    Some(record) => cx.store.put(Table::Labels, id, record),
+                    None => cx.store.delete(Table::Labels, id),
+                }
+            }
+            self.routes.set(id, app, record);
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! Errors of the scheduler.
+
+use mezzo_apps_model::{Invalid, PathId, Timestamp};
+use mezzo_toolkit::Excess;
+use mezzo_toolkit::master_limits::{ROLE_LIST_BYTES_MAX, ROLES_MAX, SizeError};
+use mezzo_types::TaskId;
+
+use crate::{DeploymentId, DomainError, InstanceId};
+
+/// The reason why a request was refused. The request changed nothing.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("App '{0}' does not exist")]
+    UnknownApp(PathId),
+    #[error("Group '{0}' does not exist")]
+    UnknownGroup(PathId),
+    #[error("'{0}' does not exist in version {1}")]
+    UnknownVersion(PathId, Timestamp),
+    #[error("Deployment {0} does not exist")]
+    UnknownDeployment(DeploymentId),
+    #[error("Task '{0}' does not exist")]
+    UnknownInstance(InstanceId),
+    #[error(
+        "App is locked by one or more deployments; wait until they end, or use force, which cancels them"
+    )]
+    Locked(Vec<DeploymentId>),
+    #[error(
+        "App '{0}' has no earlier configuration that is known to work; name one of its versions with --to"
+    )]
+    NothingToRollBack(PathId),
+    #[error(
+        "App '{0}' is already being rolled back; wait until that ends, or name one of its versions with --to"
+    )]
+    RollingBack(PathId),
+    #[error(transparent)]
+    Domain(#[from] DomainError),
+    #[error("App '{0}' has no kept volumes")]
+    NoKeptVolumes(PathId),
+    #[error("'{0}' is held; adopt its tasks first, or remove it with its tasks and volumes")]
+    Held(PathId),
+    #[error("'{0}' is not held")]
+    NotHeld(PathId),
+    #[error(
+        "'{0}' has no definition; apply its definition first, or remove it, which kills its tasks"
+    )]
+    Undefined(PathId),
+    #[error("'{0}' has a definition; adopt its tasks, or remove it with its tasks and volumes")]
+    Defined(PathId),
+    #[error("'{0}' has tasks that cannot be adopted: {1}")]
+    NotAdoptable(PathId, Misfit),
+    #[error("App '{0}' has no canaries and no paused deployment")]
+    NothingToPromote(PathId),
+    #[error("'{0}' cannot be rebalanced: {1}")]
+    NotRebalanceable(PathId, Immovable),
+    #[error("'{0}' is not a job, or its deployment has not reached it yet")]
+    NotAJob(PathId),
+    #[error("Job '{0}' has too many active runs; wait until a run ends, or stop the runs")]
+    TooManyRuns(PathId),
+    #[error("At most {0} deployments can run at once; wait until a deployment ends, or cancel it")]
+    TooManyDeployments(usize),
+    #[error(transparent)]
+    Invalid(#[from] Invalid),
+    #[error(
+        "App '{0}' cannot be launched: {1}; shorten its definition, or remove the app with its tasks and volumes"
+    )]
+    TooLarge(PathId, SizeError),
+    #[error(
+        "Group '{group}' cannot store more bytes: {excess}; remove apps, which deletes their volumes"
+    )]
+    StoreFull { group: PathId, excess: Excess },
+    #[error(
+        "Group '{group}' cannot have more service ports: {excess}; remove ports, or raise the scheduler's --local-port-max"
+    )]
+    TooManyPorts { group: PathId, excess: Excess },
+    #[error(
+        "The role '{0}' does not fit: all apps together may have {ROLES_MAX} roles, whose names have {ROLE_LIST_BYTES_MAX} bytes; use the role of an existing app"
+    )]
+    TooManyRoles(String),
+}
+
+/// The reason why an app's instances cannot be spread again.
+#[derive(Clone, Copy, Debug, PartialEq, thiserror::Error)]
+pub enum Immovable {
+    #[error("a job's tasks would start again from the beginning")]
+    Job,
+    #[error("it already has one instance on each agent")]
+    PerAgent,
+    #[error("its instances write to volumes, so they stay on their agents")]
+    Volumes,
+    #[error("a deployment is changing it; wait until the deployment ends")]
+    Deploying,
+    #[error(
+        "some instances are starting, stopping or failing, or launches are off; see `mezzo app explain`"
+    )]
+    Unsettled,
+}
+
+/// The reason why a running task cannot become an instance of its app.
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+pub enum Misfit {
+    #[error(
+        "the master has not listed them; check that the scheduler has the permission view_tasks"
+    )]
+    Unlisted,
+    #[error("they belong to an unknown run of a job; wait until they end")]
+    Job,
+    #[error(
+        "they have other containers than the definition; apply their definition, or remove the app with its tasks and volumes"
+    )]
+    Containers,
+    #[error(
+        "they have other volumes than the definition; remove the app, which kills its tasks but keeps these volumes, and create it again"
+    )]
+    Volumes,
+    /// The tasks, with their hosts.
+    #[error(
+        "{} on {} and {} on {} have the same index but different volumes; stop the wrong task with `mezzo kill`, which keeps its volumes",
+        .0[0].0, .0[0].1, .0[1].0, .0[1].1
+    )]
+    Rivals(Box<[(TaskId, String); 2]>),
+}
+
+/// The reason why the stored records cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum RestoreError {
+    #[error("could not read the record '{key}'; a newer version of Mezzo may have written it")]
+    Unreadable { key: String, source: serde_json::Error },
+    #[error(
+        "version {1} of '{0}' is in use but not stored; restore the masters from a backup, which loses all later changes"
+    )]
+    MissingVersion(PathId, Timestamp),
+}
+
+/// A broken invariant, which is a bug in the scheduler.
+#[derive(Debug, thiserror::Error)]
+#[error("{app}: {rule}")]
+pub struct Violation {
+    pub app: PathId,
+    pub rule: &'static str,
+}
+
+/// A text that is not the id of an instance or of its tasks.
+#[derive(Debug, thiserror::Error)]
+#[error("invalid instance id")]
+pub struct InvalidInstanceId;

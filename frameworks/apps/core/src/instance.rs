@@ -1,0 +1,375 @@
+//! An instance of an app: a sequence of tasks with the same index and volumes.
+
+mod id;
+mod pod;
+mod task;
+
+use std::sync::Arc;
+
+use mezzo_apps_model::{App, PodResources, Timestamp, UnreachableStrategy, VolumeAccess};
+use mezzo_proto::v1::{TaskState, TaskStatus};
+use mezzo_toolkit::{AgentProfile, OwnedVolume, Suspicion};
+use mezzo_types::TaskId;
+use serde::{Deserialize, Serialize};
+
+pub use id::InstanceId;
+pub use pod::ContainerTask;
+pub use task::{Health, Task};
+pub(crate) use task::{condition_of, has_ended, message_of, state_name};
+
+use crate::RestoreError;
+use crate::catalog::VersionCache;
+
+/// An instance of an app or job.
+#[derive(Clone, Debug)]
+pub struct Instance {
+    pub id: InstanceId,
+    /// Number that the instance shares only with its replacement or its spare.
+    pub index: u32,
+    /// Number of the job's run.
+    pub run: Option<u64>,
+    /// The definition with which the task was launched, or to which it was resized.
+    pub app: Arc<App>,
+    pub agent: Arc<AgentProfile>,
+    /// Persistence ids, in the order of the definition.
+    pub volumes: Vec<String>,
+    /// The volumes as they exist. A volume is larger than its definition after a rollback.
+    pub(crate) disks: Vec<OwnedVolume>,
+    pub goal: Goal,
+    pub task: Task,
+    pub(crate) volume_state: VolumeState,
+    /// Among an app's instances with volumes, a higher number stops later and resumes earlier. A
+    /// new instance has 0.
+    pub(crate) precedence: u64,
+    /// True if the previous task has crashed with a version that is known to work. Not stored.
+    pub(crate) follows_failure: bool,
+    /// True if the task was found running, so that its configuration is unknown, and `app` is only a guess.
+    pub(crate) is_foreign: bool,
+    /// The resources with which a foreign task was found, without its volumes.
+    pub(crate) found_size: Option<PodResources>,
+    /// True if the instance's reservation may hold more than its task uses.
+    pub(crate) has_surplus: bool,
+    /// Configuration version of a larger definition for which the reservation is known to suffice.
+    pub(crate) has_room_for: Option<Timestamp>,
+    /// False until the master has reported the task in the current subscription.
+    pub(crate) confirmed: bool,
+    /// True if the instance must leave its agent.
+    pub(crate) evacuating: bool,
+    /// Set while the agent is silent.
+    pub(crate) suspicion: Option<Suspicion>,
+    pub(crate) is_spare: bool,
+}
+
+/// The future of an instance after the end of its task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Goal {
+    /// The instance gets a new task, unless another instance has taken over its index.
+    Running,
+    /// The instance keeps its volumes until the app is scaled up.
+    Stopped,
+    /// The instance is forgotten. Its volumes wait for an app with the same id.
+    Kept,
+    /// The instance is forgotten, and its volumes are destroyed.
+    Decommissioned,
+}
+
+impl Goal {
+    /// Returns Marathon's name of the goal.
+    pub fn name(self) -> &'static str {
+        match self {
+            Goal::Running => "Running",
+            Goal::Stopped | Goal::Kept => "Stopped",
+            Goal::Decommissioned => "Decommissioned",
+        }
+    }
+}
+
+/// The knowledge about a resident instance's volumes, which are created in the same ACCEPT as its first task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum VolumeState {
+    /// The ACCEPT may have been lost.
+    Requested,
+    /// The reservation exists, but the agent may have failed to create a volume.
+    Reserved,
+    /// A task has run, so a missing volume must not be replaced with an empty volume.
+    Used,
+}
+
+impl VolumeState {
+    pub fn implied_by(state: TaskState) -> VolumeState {
+        match state {
+            TaskState::TaskRunning | TaskState::TaskFinished => VolumeState::Used,
+            TaskState::TaskStarting | TaskState::TaskFailed | TaskState::TaskKilled => {
+                VolumeState::Reserved
+            }
+            _ => VolumeState::Requested,
+        }
+    }
+}
+
+/// The state of an instance, from the least to the most useful.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Phase {
+    /// The task has ended.
+    Idle,
+    /// The task has been unreachable long enough to be replaced.
+    Inactive,
+    /// The task finishes its requests, or is being killed.
+    Stopping,
+    Unreachable,
+    /// The agent is suspect, so the task's state is unknown.
+    Suspect,
+    /// The task does not run yet.
+    Staging,
+    /// The task does not pass its checks, or its agent is killing it.
+    NotReady,
+    /// The task receives requests.
+    Ready,
+    /// The task has been ready for `minHealthyTime`.
+    Available,
+}
+
+impl Instance {
+    /// Returns the id of the latest task. In a pod, that is the task that best explains the instance's state.
+    pub fn task_id(&self) -> TaskId {
+        self.id.task_id(self.task.main_container().map(|main| &*main.name), self.task.incarnation)
+    }
+
+    /// Returns the id of a container's task.
+    pub fn container_id(&self, container: &ContainerTask) -> TaskId {
+        self.id.task_id(Some(&container.name), self.task.incarnation)
+    }
+
+    /// Returns the tasks that determine the instance's state: the latest task, or the live tasks of a pod.
+    pub(crate) fn task_ids(&self) -> Vec<TaskId> {
+        let live = Vec::from_iter(self.task.live_containers().map(|live| self.container_id(live)));
+        if live.is_empty() { vec![self.task_id()] } else { live }
+    }
+
+    /// Applies a status of one of the [`task_ids`](Self::task_ids).
+    pub(crate) fn apply(&mut self, status: &TaskStatus, time: Timestamp) {
+        let was_routed = self.is_routed();
+        let is_meant = |container| self.container_id(container) == *status.task_id.value;
+        match self.task.containers.iter().position(is_meant) {
+            Some(index) => self.task.apply_to_container(index, status, time),
+            None => self.task.apply(status, time),
+        }
+        self.task.was_routed = was_routed && self.is_unreachable();
+    }
+
+    /// Applies the master's view of the agent. A new master has no suspicion yet, and an unreachable agent has no
+    /// suspicion any more. The instance therefore stays suspect until the master has reported a reachable task.
+    pub(crate) fn set_suspicion(&mut self, reported: Option<Suspicion>) {
+        match (&mut self.suspicion, reported) {
+            (Some(known), Some(reported)) => known.spares_allowed = reported.spares_allowed,
+            (Some(_), None) if !self.confirmed || self.task.state == TaskState::TaskUnreachable => {
+            }
+            _ => self.suspicion = reported,
+        }
+    }
+
+    /// Returns whether the instance is known to pass its checks, and is not stopping.
+    pub fn is_ready(&self) -> bool {
+        self.phase() >= Phase::Ready
+    }
+
+    /// Returns whether the instance should receive requests: it is ready, or was ready when its agent fell silent.
+    /// Routers may reach a machine that the masters cannot reach.
+    pub fn is_routed(&self) -> bool {
+        match self.reported_phase() {
+            Phase::Inactive | Phase::Unreachable => self.task.was_routed,
+            phase => phase >= Phase::Ready,
+        }
+    }
+
+    /// Returns whether the agent is suspect or unreachable.
+    pub fn is_suspect(&self) -> bool {
+        self.suspicion.is_some() || self.is_unreachable()
+    }
+
+    /// Returns whether the instance stands in for another instance, whose agent is or was suspect.
+    pub fn is_spare(&self) -> bool {
+        self.is_spare
+    }
+
+    /// Returns the time of a silent agent's last answer or, if that is unknown, the time when it became unreachable.
+    pub(crate) fn silent_since(&self) -> Option<Timestamp> {
+        match self.suspicion {
+            Some(known) => Some(Timestamp::from_unix_ms(known.silent_since_unix_ns / 1_000_000)),
+            None => self.task.unreachable_since,
+        }
+    }
+
+    pub(crate) fn is_unreachable(&self) -> bool {
+        self.task.state == TaskState::TaskUnreachable
+    }
+
+    /// Returns whether the instance is unreachable, and may be replaced although its task could still run.
+    pub(crate) fn may_be_given_up(&self) -> bool {
+        let always_waits = self.app.unreachable_strategy == UnreachableStrategy::Disabled;
+        self.is_unreachable()
+            && self.app.plugin_volumes().iter().all(|volume| match volume.access {
+                VolumeAccess::Reader => true,
+                VolumeAccess::SharedWriter => !always_waits,
+                VolumeAccess::SoleWriter => false,
+            })
+    }
+
+    /// Returns whether the instance is unreachable, and no `expungeAfterSeconds` decides when it is given up.
+    pub(crate) fn is_retained(&self) -> bool {
+        self.phase() == Phase::Inactive
+            && self.app.unreachable_strategy == UnreachableStrategy::default()
+    }
+
+    /// Returns whether the instance must stop, but its agent is suspect and cannot receive the kill.
+    pub(crate) fn awaits_kill(&self) -> bool {
+        self.is_suspect() && self.phase() == Phase::Stopping
+    }
+
+    /// Returns whether a deployment may end while the instance awaits its kill. The user of a singleton relies on its end.
+    pub(crate) fn may_stop_later(&self) -> bool {
+        self.awaits_kill() && !self.is_resident() && !self.app.is_singleton()
+    }
+
+    /// Returns the key of the instance's slot.
+    pub(crate) fn slot(&self) -> (Option<u64>, u32) {
+        (self.run, self.index)
+    }
+
+    /// Returns Marathon's name of the instance's state, such as `Running`.
+    pub fn condition(&self) -> &'static str {
+        if self.task.inactive { "UnreachableInactive" } else { condition_of(self.task.state) }
+    }
+
+    pub(crate) fn phase(&self) -> Phase {
+        let reported = self.reported_phase();
+        if self.suspicion.is_some() { reported.min(Phase::Suspect) } else { reported }
+    }
+
+    /// Returns the phase according to the last status.
+    fn reported_phase(&self) -> Phase {
+        let task = &self.task;
+        let is_unchecked =
+            self.app.health_checks.is_empty() && task.checked_containers().next().is_none();
+        let is_healthy = is_unchecked || task.health.healthy == Some(true);
+        let passes_checks = match self.is_foreign {
+            true => task.health.healthy != Some(false),
+            false => is_healthy && (self.app.readiness_checks.is_empty() || task.ready),
+        };
+        match task.state {
+            state if has_ended(state) => Phase::Idle,
+            _ if task.stopping => Phase::Stopping,
+            TaskState::TaskUnreachable if task.inactive => Phase::Inactive,
+            TaskState::TaskUnreachable => Phase::Unreachable,
+            TaskState::TaskStaging | TaskState::TaskStarting => Phase::Staging,
+            TaskState::TaskRunning if passes_checks && task.available => Phase::Available,
+            TaskState::TaskRunning if passes_checks => Phase::Ready,
+            _ => Phase::NotReady,
+        }
+    }
+
+    /// Returns whether the task has worked, and now fails its health check or is unreachable. The agent's retries and the
+    /// app's `unreachableStrategy` decide when such a task is lost.
+    pub(crate) fn may_recover(&self) -> bool {
+        let task = &self.task;
+        match self.phase() {
+            Phase::Unreachable => task.started_at.is_some(),
+            Phase::NotReady => {
+                task.state == TaskState::TaskRunning
+                    && task.health.healthy == Some(false)
+                    && (task.health.first_success.is_some() || self.is_foreign)
+            }
+            _ => false,
+        }
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        has_ended(self.task.state)
+    }
+
+    pub(crate) fn is_resident(&self) -> bool {
+        !self.volumes.is_empty()
+    }
+
+    pub(crate) fn record(&self) -> InstanceRecord {
+        InstanceRecord {
+            id: self.id.clone(),
+            index: self.index,
+            run: self.run,
+            version: self.app.version,
+            agent: AgentProfile::clone(&self.agent),
+            volumes: self.volumes.clone(),
+            disks: self.disks.clone(),
+            goal: self.goal,
+            task: self.task.clone(),
+            volume_state: self.volume_state,
+            precedence: self.precedence,
+            has_surplus: self.has_surplus,
+            is_foreign: self.is_foreign,
+            found_size: self.found_size,
+            is_spare: self.is_spare,
+        }
+    }
+}
+
+/// The stored form of an [`Instance`].
+#[derive(Serialize, Deserialize)]
+pub(crate) struct InstanceRecord {
+    id: InstanceId,
+    index: u32,
+    run: Option<u64>,
+    version: Timestamp,
+    agent: AgentProfile,
+    volumes: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    disks: Vec<OwnedVolume>,
+    goal: Goal,
+    task: Task,
+    volume_state: VolumeState,
+    #[serde(default)]
+    precedence: u64,
+    #[serde(default)]
+    has_surplus: bool,
+    #[serde(default)]
+    is_foreign: bool,
+    found_size: Option<PodResources>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_spare: bool,
+}
+
+impl InstanceRecord {
+    pub fn restore(self, versions: &mut VersionCache) -> Result<Instance, RestoreError> {
+        let app = versions.get(&self.id.app, self.version)?;
+        let mut disks = self.disks;
+        // A record that names no disks has the volumes of its definition.
+        if disks.is_empty() {
+            disks.extend(app.persistent_volumes().map(|(name, volume)| OwnedVolume {
+                name: name.clone(),
+                size_mb: volume.size as f64,
+                root: None,
+            }));
+        }
+        Ok(Instance {
+            app,
+            disks,
+            has_surplus: self.has_surplus,
+            has_room_for: None,
+            is_foreign: self.is_foreign,
+            found_size: self.found_size,
+            id: self.id,
+            index: self.index,
+            run: self.run,
+            agent: Arc::new(self.agent),
+            volumes: self.volumes,
+            goal: self.goal,
+            task: self.task,
+            volume_state: self.volume_state,
+            precedence: self.precedence,
+            follows_failure: false,
+            confirmed: false,
+            evacuating: false,
+            suspicion: None,
+            is_spare: self.is_spare,
+        })
+    }
+}

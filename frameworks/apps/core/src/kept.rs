@@ -1,0 +1,129 @@
+//! The volumes of apps that are gone, although no user asked to delete their data.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use mezzo_apps_model::{App, PathId};
+use mezzo_proto::v1::TaskState;
+use mezzo_toolkit::{AgentProfile, OwnedVolume};
+use mezzo_types::Uuid16;
+use serde::{Deserialize, Serialize};
+
+use crate::catalog::within;
+use crate::instance::VolumeState;
+use crate::store::{Snapshot, Store, Table};
+use crate::{Goal, Instance, InstanceId, Task};
+
+/// The reservation of a former instance. It refers to no definition, so it outlasts the history of its app.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Kept {
+    pub instance: InstanceId,
+    pub index: u32,
+    pub role: String,
+    pub agent: AgentProfile,
+    pub disks: Vec<OwnedVolume>,
+    pub volume_state: VolumeState,
+    /// See [`Instance::precedence`].
+    #[serde(default)]
+    pub precedence: u64,
+    /// Number of the instance's last task.
+    pub incarnation: u64,
+}
+
+impl Kept {
+    pub fn of(instance: &Instance) -> Kept {
+        Kept {
+            instance: instance.id.clone(),
+            index: instance.index,
+            role: instance.app.role.clone(),
+            agent: AgentProfile::clone(&instance.agent),
+            disks: instance.disks.clone(),
+            volume_state: instance.volume_state,
+            precedence: instance.precedence,
+            incarnation: instance.task.incarnation,
+        }
+    }
+
+    /// Returns whether an instance of `app` can use exactly these volumes.
+    pub fn fits(&self, app: &App) -> bool {
+        let names = BTreeSet::from_iter(self.disks.iter().map(|disk| &disk.name));
+        self.role == app.role && names == app.persistent_volumes().map(|(name, _)| name).collect()
+    }
+
+    /// Returns an instance of `app` that waits for an offer with these volumes.
+    pub fn into_instance(self, app: &Arc<App>) -> Instance {
+        let id = self.instance;
+        Instance {
+            volumes: self.disks.iter().map(|disk| disk.persistence_id(&id.to_string())).collect(),
+            id,
+            index: self.index,
+            run: None,
+            app: app.clone(),
+            agent: Arc::new(self.agent),
+            disks: self.disks,
+            goal: Goal::Running,
+            task: Task {
+                incarnation: self.incarnation,
+                state: TaskState::TaskKilled,
+                stopping: true,
+                ..Task::default()
+            },
+            volume_state: self.volume_state,
+            precedence: self.precedence,
+            is_foreign: false,
+            found_size: None,
+            has_surplus: false,
+            has_room_for: None,
+            follows_failure: false,
+            confirmed: true,
+            evacuating: false,
+            suspicion: None,
+            is_spare: false,
+        }
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct KeptVolumes {
+    by_app: BTreeMap<PathId, BTreeMap<Uuid16, Kept>>,
+}
+
+impl KeptVolumes {
+    pub fn restore(&mut self, snapshot: &mut Snapshot) {
+        for kept in snapshot.read(Table::Kept) {
+            self.insert(kept);
+        }
+    }
+
+    pub fn get(&self, id: &InstanceId) -> Option<&Kept> {
+        self.by_app.get(&id.app)?.get(&id.uuid)
+    }
+
+    pub fn keep(&mut self, kept: Kept, store: &mut Store) {
+        store.put(Table::Kept, &kept.instance, &kept);
+        self.insert(kept);
+    }
+
+    pub fn of_app(&self, app: &PathId) -> impl Iterator<Item = &Kept> + use<'_> {
+        self.by_app.get(app).into_iter().flat_map(BTreeMap::values)
+    }
+
+    /// Returns the reservations of the app `id`, or of the apps in the group `id`.
+    pub fn within(&self, id: &PathId) -> impl Iterator<Item = &Kept> + use<'_> {
+        within(&self.by_app, id).flat_map(BTreeMap::values)
+    }
+
+    pub fn remove(&mut self, id: &InstanceId, store: &mut Store) -> Option<Kept> {
+        let of_app = self.by_app.get_mut(&id.app)?;
+        let kept = of_app.remove(&id.uuid)?;
+        if of_app.is_empty() {
+            self.by_app.remove(&id.app);
+        }
+        store.delete(Table::Kept, id);
+        Some(kept)
+    }
+
+    fn insert(&mut self, kept: Kept) {
+        self.by_app.entry(kept.instance.app.clone()).or_default().insert(kept.instance.uuid, kept);
+    }
+}

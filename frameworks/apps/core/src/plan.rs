@@ -1,0 +1,190 @@
+//! Plans: the new definitions of a change, and the order in which the apps adopt them.
+
+mod aliases;
+mod draft;
+mod order;
+mod ownership;
+mod secrets;
+mod validation;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use mezzo_apps_model::{App, PathId, Timestamp};
+use mezzo_types::Uuid16;
+use serde::{Deserialize, Serialize};
+
+pub(crate) use draft::Draft;
+use secrets::SecretRule;
+pub use secrets::{FoundSecrets, SecretQuery};
+
+use crate::catalog::{NewApps, VersionCache};
+use crate::{GroupSettings, InstanceId};
+
+/// The id of a deployment, written as a UUID.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct DeploymentId(pub(crate) [u8; 16]);
+
+impl DeploymentId {
+    /// Parses a UUID.
+    pub fn parse(text: &str) -> Option<DeploymentId> {
+        Uuid16::parse(text).map(|uuid| DeploymentId(uuid.0))
+    }
+}
+
+impl fmt::Display for DeploymentId {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        Uuid16(self.0).fmt(formatter)
+    }
+}
+
+/// A validated change.
+#[derive(Clone, Debug, Default)]
+pub struct Plan {
+    /// All zeros until the plan is deployed.
+    pub id: DeploymentId,
+    /// The version of the new definitions.
+    pub version: Timestamp,
+    /// The apps that change.
+    pub apps: BTreeMap<PathId, Transition>,
+    /// The groups that are created or removed, or whose settings change.
+    pub groups: BTreeMap<PathId, GroupTransition>,
+    /// The actions of a step run together. A step starts when the previous step is complete.
+    pub steps: Vec<Vec<Action>>,
+    /// Sentences for the author of the change. They are not stored.
+    pub warnings: Vec<String>,
+    /// The requested definitions that use secrets, including unchanged definitions.
+    pub(crate) secret_rules: Vec<(Arc<App>, SecretRule)>,
+    /// The deployment that this plan rolls back.
+    pub(crate) reverts: Option<DeploymentId>,
+    /// True if a user has asked to delete the removed apps with their data. Otherwise their volumes are kept.
+    pub(crate) destroys_volumes: bool,
+    /// The instances that the user has chosen for scaling down.
+    pub(crate) victims: Vec<InstanceId>,
+}
+
+/// The definitions of an app before and after a change; `None` if the app does not exist.
+#[derive(Clone, Debug)]
+pub struct Transition {
+    pub old: Option<Arc<App>>,
+    pub new: Option<Arc<App>>,
+    /// The last definition that worked. It differs from `old` if the deployment of `old` did not succeed.
+    pub(crate) stable: Option<Arc<App>>,
+    /// In a rollback, the version to which `new` returns.
+    pub(crate) restores: Option<Timestamp>,
+}
+
+/// The settings of a group before and after a change; `None` if the group does not exist.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct GroupTransition {
+    pub old: Option<GroupSettings>,
+    pub new: Option<GroupSettings>,
+}
+
+/// The work of a step on one app.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Action {
+    pub kind: ActionKind,
+    pub app: PathId,
+}
+
+/// The kind of an [`Action`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ActionKind {
+    Stop,
+    /// Has no effect. As in Marathon, a later `Scale` starts the instances of a new app.
+    Start,
+    Scale,
+    Restart,
+}
+
+impl ActionKind {
+    /// Returns Marathon's name of the action.
+    pub fn name(self) -> &'static str {
+        match self {
+            ActionKind::Stop => "StopApplication",
+            ActionKind::Start => "StartApplication",
+            ActionKind::Scale => "ScaleApplication",
+            ActionKind::Restart => "RestartApplication",
+        }
+    }
+}
+
+impl Plan {
+    /// Returns a plan that changes no definition, and only follows the instances of `app` on their way to it.
+    pub(crate) fn follow(app: &Arc<App>, version: Timestamp) -> Plan {
+        let old = Some(app.clone());
+        let new = Some(app.clone());
+        Plan {
+            version,
+            apps: [(app.id.clone(), Transition { old, new, stable: None, restores: None })].into(),
+            steps: vec![vec![Action { kind: ActionKind::Restart, app: app.id.clone() }]],
+            ..Plan::default()
+        }
+    }
+
+    pub(crate) fn new_apps(&self) -> NewApps<'_> {
+        self.apps.iter().map(|(id, transition)| (id, transition.new.as_deref())).collect()
+    }
+
+    /// Returns whether the plan undoes a running deployment, which needs no force.
+    pub fn is_rollback(&self) -> bool {
+        self.reverts.is_some()
+    }
+}
+
+impl Transition {
+    /// Returns the versions of `old`, `new` and `stable`.
+    pub(crate) fn versions(&self) -> [Option<Timestamp>; 3] {
+        [&self.old, &self.new, &self.stable].map(|app| app.as_ref().map(|app| app.version))
+    }
+}
+
+/// The stored form of a [`Plan`]. Removals begin with the plan, so the instances store the fate of their volumes.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct PlanRecord {
+    id: DeploymentId,
+    version: Timestamp,
+    apps: Vec<(PathId, [Option<Timestamp>; 3])>,
+    groups: BTreeMap<PathId, GroupTransition>,
+    steps: Vec<Vec<Action>>,
+    reverts: Option<DeploymentId>,
+    #[serde(default)]
+    restores: BTreeMap<PathId, Timestamp>,
+}
+
+impl PlanRecord {
+    pub fn of(plan: &Plan) -> PlanRecord {
+        let Plan { id, version, apps, groups, steps, reverts, .. } = plan.clone();
+        let restores =
+            apps.iter().filter_map(|(id, app)| Some((id.clone(), app.restores?))).collect();
+        let apps = apps.into_iter().map(|(id, transition)| (id, transition.versions())).collect();
+        PlanRecord { id, version, apps, groups, steps, reverts, restores }
+    }
+
+    /// Leaves out the apps whose versions are unreadable. They are held, and the other apps continue.
+    pub fn restore(self, cache: &mut VersionCache) -> Plan {
+        let PlanRecord { id, version, apps, groups, steps, reverts, restores } = self;
+        let mut plan = Plan { id, version, groups, steps, reverts, ..Plan::default() };
+        for (id, versions) in apps {
+            let apps =
+                versions.map(|version| version.map(|version| cache.get(&id, version)).transpose());
+            // The record of a rollback may lack `restores`, which has a default.
+            let restores = match restores.get(&id) {
+                None if reverts.is_some() => Some(version),
+                named => named.copied(),
+            };
+            // A version that could not read this plan may have changed the app since.
+            if let [Ok(old), Ok(new), Ok(stable)] = apps
+                && new.as_ref().map(|app| app.version) == cache.current(&id)
+            {
+                plan.apps.insert(id, Transition { old, new, stable, restores });
+            }
+        }
+        for step in &mut plan.steps {
+            step.retain(|action| plan.apps.contains_key(&action.app));
+        }
+        plan
+    }
+}

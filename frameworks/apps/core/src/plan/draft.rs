@@ -1,0 +1,297 @@
+//! A change while it is being planned.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use mezzo_apps_model::{App, Definitions, Invalid, PathId, Timestamp, VersionInfo};
+
+use super::{GroupTransition, Plan, SecretRule, Transition, aliases, order, ownership, validation};
+use crate::catalog::within;
+use crate::{Catalog, Config, Error, Group, GroupSettings};
+
+/// New definitions on top of the catalog, which stays unchanged. `None` removes an app or group.
+pub(crate) struct Draft<'a> {
+    pub(super) catalog: &'a Catalog,
+    pub(super) apps: BTreeMap<PathId, Option<App>>,
+    pub(super) groups: BTreeMap<PathId, Option<GroupSettings>>,
+    config: &'a Config,
+    version: Timestamp,
+    /// The apps whose instances are replaced although their configuration stays the same.
+    restarts: BTreeSet<PathId>,
+    /// The versions to which a rollback returns.
+    pub(super) restores: BTreeMap<PathId, Timestamp>,
+}
+
+impl<'a> Draft<'a> {
+    pub fn new(catalog: &'a Catalog, config: &'a Config, time: Timestamp) -> Draft<'a> {
+        // Versions must grow, even within one millisecond or if a new leader's clock is behind.
+        let latest = catalog.group(&PathId::root()).map(Group::version).unwrap_or_default();
+        Draft {
+            catalog,
+            config,
+            apps: BTreeMap::new(),
+            groups: BTreeMap::new(),
+            version: time.max(latest.plus(Duration::from_millis(1))),
+            restarts: BTreeSet::new(),
+            restores: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn app(&self, id: &PathId) -> Option<&App> {
+        self.apps.get(id).map_or_else(|| self.catalog.app(id).map(Arc::as_ref), Option::as_ref)
+    }
+
+    pub(super) fn group(&self, id: &PathId) -> Option<&GroupSettings> {
+        let stored = || self.catalog.group(id).map(|group| &group.settings);
+        self.groups.get(id).map_or_else(stored, Option::as_ref)
+    }
+
+    pub(super) fn apps_within(&self, group: &PathId) -> impl Iterator<Item = &App> {
+        let unchanged = self.catalog.apps(group).filter(|app| !self.apps.contains_key(&app.id));
+        unchanged.map(Arc::as_ref).chain(within(&self.apps, group).flatten())
+    }
+
+    /// Returns a copy of an app's definition to change.
+    pub fn existing_app(&self, id: &PathId) -> Result<App, Error> {
+        self.app(id).cloned().ok_or_else(|| Error::UnknownApp(id.clone()))
+    }
+
+    pub fn put(&mut self, app: App) {
+        self.create_parents(&app.id);
+        self.apps.insert(app.id.clone(), Some(app));
+    }
+
+    /// Puts an earlier configuration, as a rollback.
+    pub fn put_back(&mut self, app: &App, instances: u32) {
+        self.restores.insert(app.id.clone(), app.version);
+        self.put(app.scaled_to(instances));
+    }
+
+    /// Returns the apps and groups that are deployed before an app.
+    pub fn prerequisites<'b>(&'b self, app: &'b PathId) -> Vec<&'b PathId> {
+        order::prerequisites(self, app)
+    }
+
+    pub fn restart(&mut self, id: &PathId) -> Result<(), Error> {
+        self.put(self.existing_app(id)?);
+        self.restarts.insert(id.clone());
+        Ok(())
+    }
+
+    pub fn remove_app(&mut self, id: &PathId) -> Result<(), Error> {
+        self.apps.insert(self.existing_app(id)?.id, None);
+        Ok(())
+    }
+
+    pub fn remove_group(&mut self, id: &PathId) -> Result<(), Error> {
+        self.catalog.group(id).ok_or_else(|| Error::UnknownGroup(id.clone()))?;
+        self.apps.extend(self.catalog.apps(id).map(|app| (app.id.clone(), None)));
+        let groups = self.catalog.groups(id).filter(|group| !group.id.is_root());
+        self.groups.extend(groups.map(|group| (group.id.clone(), None)));
+        Ok(())
+    }
+
+    pub fn define(&mut self, definitions: Definitions) -> Result<(), Error> {
+        let catalog = self.catalog;
+        let ids = definitions.groups.iter().map(|group| &group.id);
+        let named = BTreeSet::from_iter(ids.flat_map(|id| id.ancestors().chain([id.clone()])));
+        for group in &definitions.groups {
+            let is_child = |id: &&PathId| id.parent().as_ref() == Some(&group.id);
+            if group.replaces_apps {
+                let apps = catalog.apps(&group.id).filter(|app| !app.is_pod());
+                let children = apps.map(|app| &app.id).filter(is_child);
+                self.apps.extend(children.map(|id| (id.clone(), None)));
+            }
+            if group.replaces_groups {
+                let children = catalog.groups(&group.id).map(|child| &child.id).filter(is_child);
+                for id in children.filter(|id| !named.contains(id)) {
+                    self.remove_group(id)?;
+                }
+            }
+        }
+        for group in definitions.groups {
+            let old = self.group(&group.id).cloned().unwrap_or_else(|| self.new_group(&group.id));
+            let settings = GroupSettings {
+                dependencies: group.dependencies.unwrap_or(old.dependencies),
+                enforce_role: group.enforce_role.unwrap_or(old.enforce_role),
+            };
+            self.put_group(group.id, settings);
+        }
+        for id in &definitions.removed {
+            self.remove_app(id)?;
+        }
+        for app in definitions.apps {
+            self.put(app);
+        }
+        Ok(())
+    }
+
+    pub fn scale_group(&mut self, id: &PathId, factor: f64) -> Result<(), Error> {
+        self.group(id).ok_or_else(|| Error::UnknownGroup(id.clone()))?;
+        for app in self.catalog.apps(id) {
+            let instances = (f64::from(app.instances) * factor).ceil() as u32;
+            if app.autoscale().is_some() && instances > 0 {
+                let rule = format!(
+                    "must be 0, because '{}' is autoscaled; scale the other apps one by one",
+                    app.id
+                );
+                return Err(Invalid::at("/scaleBy", rule).into());
+            }
+            let scaled = App { instances, ..App::clone(app) };
+            if instances > app.instances {
+                scaled.validate().map_err(|error| {
+                    Invalid::at("/scaleBy", format!("'{}' would be invalid: {error}", app.id))
+                })?;
+            }
+            self.put(scaled);
+        }
+        Ok(())
+    }
+
+    pub fn revert_group(&mut self, id: &PathId, version: Timestamp) -> Result<(), Error> {
+        self.apps.extend(self.catalog.apps(id).map(|app| (app.id.clone(), None)));
+        for app in self.catalog.apps_at(id, version)? {
+            self.put(Arc::unwrap_or_clone(app));
+        }
+        Ok(())
+    }
+
+    /// Returns the apps of `plan` to their numbers of instances before it, and to the configurations that last worked.
+    pub fn roll_back(&mut self, plan: &Plan) {
+        for (id, transition) in &plan.apps {
+            match &transition.old {
+                Some(old) => {
+                    self.put_back(transition.stable.as_ref().unwrap_or(old), old.instances)
+                }
+                None => _ = self.apps.insert(id.clone(), None),
+            }
+        }
+        self.roll_back_groups(plan);
+    }
+
+    /// Restores the groups of `plan`. Groups are not locked, so later settings and later content stay.
+    fn roll_back_groups(&mut self, plan: &Plan) {
+        for (id, transition) in plan.groups.iter().rev() {
+            if self.catalog.group(id).map(|group| &group.settings) != transition.new.as_ref() {
+                continue;
+            }
+            if let Some(old) = &transition.old {
+                self.put_group(id.clone(), old.clone());
+            } else if self.apps_within(id).next().is_none()
+                && self.catalog.groups(id).skip(1).all(|child| self.group(&child.id).is_none())
+            {
+                self.groups.insert(id.clone(), None);
+            }
+        }
+    }
+
+    fn new_group(&self, id: &PathId) -> GroupSettings {
+        let enforce_role = self.config.new_group_enforce_role && id.segments().count() == 1;
+        GroupSettings { enforce_role, ..GroupSettings::default() }
+    }
+
+    fn put_group(&mut self, id: PathId, settings: GroupSettings) {
+        self.create_parents(&id);
+        self.groups.insert(id, Some(settings));
+    }
+
+    fn create_parents(&mut self, id: &PathId) {
+        for parent in id.ancestors() {
+            if self.group(&parent).is_none() {
+                let stored = self.catalog.group(&parent).map(|group| group.settings.clone());
+                let settings = stored.unwrap_or_else(|| self.new_group(&parent));
+                self.groups.insert(parent, Some(settings));
+            }
+        }
+    }
+
+    /// Validates the draft. `stable` returns the last definition of an app that worked.
+    pub fn finish(mut self, stable: impl Fn(&PathId) -> Option<Arc<App>>) -> Result<Plan, Error> {
+        let ports = &self.config.service_ports;
+        validation::assign_service_ports(&mut self, ports)?;
+        let mut errors = Invalid::default();
+        errors.include(ownership::check(&self));
+        errors.include(validation::check(&self));
+        errors.include(aliases::check(&self, &self.config.framework_name));
+        errors.into_result()?;
+        let depths = order::depths(&self)?;
+        let mut plan = Plan { version: self.version, ..Plan::default() };
+        for (id, new) in std::mem::take(&mut self.apps) {
+            let old = self.catalog.app(&id).cloned();
+            let stable = stable(&id);
+            let new =
+                new.map(|new| self.complete(new, old.as_deref(), stable.as_deref(), &mut plan));
+            let is_unchanged = old.as_ref().zip(new.as_ref()).is_some_and(|(old, new)| {
+                old.config_version() == new.config_version() && old.same_definition(new)
+            });
+            if !is_unchanged {
+                let restores = self.restores.get(&id).copied();
+                plan.apps.insert(id, Transition { old, new, stable, restores });
+            }
+        }
+        for (id, new) in self.groups {
+            let old = self.catalog.group(&id).map(|group| group.settings.clone());
+            if old != new {
+                plan.groups.insert(id, GroupTransition { old, new });
+            }
+        }
+        plan.steps = order::steps(&plan.apps, &depths);
+        Ok(plan)
+    }
+
+    /// Stamps a definition, and enters the rule for its secrets in `plan`.
+    fn complete(
+        &self,
+        mut app: App,
+        old: Option<&App>,
+        stable: Option<&App>,
+        plan: &mut Plan,
+    ) -> Arc<App> {
+        // Only stored definitions have versions. The parser has given the other definitions the secrets' versions of `old`.
+        let is_parsed = app.version_info.is_none();
+        if is_parsed
+            && let (Some(old), Some(stable)) = (old, stable)
+            && old.secret_versions != stable.secret_versions
+            && app.needs_restart(old)
+        {
+            // Applying the stable definition again undoes an unfinished update, including its new secrets.
+            let reverted = App { secret_versions: stable.secret_versions.clone(), ..app.clone() };
+            if !reverted.needs_restart(stable) {
+                app = reverted;
+            }
+        }
+        let mut app = self.stamp(app, old, stable);
+        let rule = if self.restarts.contains(&app.id) {
+            SecretRule::Latest
+        } else if app.config_version() < self.version || old.is_some_and(|old| app.can_resize(old))
+        {
+            SecretRule::Kept
+        } else if is_parsed {
+            SecretRule::Latest
+        } else {
+            SecretRule::Restored
+        };
+        if rule == SecretRule::Latest {
+            app.secret_versions.clear();
+        }
+        let app = Arc::new(app);
+        if !app.secret_sources().is_empty() && !old.is_some_and(|old| app.only_scales_down(old)) {
+            plan.secret_rules.push((app.clone(), rule));
+        }
+        app
+    }
+
+    /// Sets the versions. A return to the stable configuration keeps the instances that still run it.
+    fn stamp(&self, app: App, old: Option<&App>, stable: Option<&App>) -> App {
+        // The rollback of a restart returns to the stable instances, although `old` has the same configuration.
+        let order = if self.restores.contains_key(&app.id) { [stable, old] } else { [old, stable] };
+        let known = order.into_iter().flatten().find(|known| !app.needs_restart(known));
+        let kept = if self.restarts.contains(&app.id) { None } else { known };
+        let version_info = Some(VersionInfo {
+            last_scaling_at: self.version,
+            last_config_change_at: kept.map_or(self.version, App::config_version),
+        });
+        App { version: self.version, version_info, ..app }
+    }
+}

@@ -1,0 +1,80 @@
+//! The limits that a plan must keep before it is stored. A plan that only removes apps always passes.
+
+use std::collections::BTreeMap;
+
+use mezzo_apps_model::{App, PathId};
+
+use super::Scheduler;
+use crate::store::encode;
+use crate::{Error, Plan, Transition, tenant};
+
+/// Estimated size of a record, without the definition that it may contain.
+const RECORD_BYTES: usize = 1024;
+
+impl Scheduler {
+    /// Checks the master's limits, the networks and the shares of service ports. This includes the definitions that a
+    /// rollback or a restart brings back, which may be older than the limits.
+    pub(super) fn check_definitions(&self, plan: &Plan) -> Result<(), Error> {
+        for (id, transition) in &plan.apps {
+            if let Some(app) = &transition.new
+                && !only_reduces(transition)
+            {
+                app.check_launch().map_err(|error| Error::TooLarge(id.clone(), error))?;
+            }
+        }
+        self.check_network(plan)?;
+        self.catalog.usage().check_ports(plan)?;
+        self.catalog.usage().check_roles(plan)
+    }
+
+    pub(super) fn check_deployments(&self, plan: &Plan) -> Result<(), Error> {
+        if self.deployments.has_room_for(plan) || plan.apps.values().all(only_reduces) {
+            return Ok(());
+        }
+        Err(Error::TooManyDeployments(self.cx.config.deployments_max))
+    }
+
+    /// Refuses a plan that could fill the store, because a scheduler that cannot write cannot replace failed instances.
+    pub(super) fn check_storage(&self, plan: &Plan) -> Result<(), Error> {
+        let mut growths: BTreeMap<PathId, usize> = BTreeMap::new();
+        for (id, group) in plan.groups.iter().filter(|(_, group)| group.new.is_some()) {
+            *growths.entry(tenant::of_group(id)).or_default() +=
+                encode(&(id, group)).len() + RECORD_BYTES;
+        }
+        let mut only_shrinks = growths.is_empty();
+        for (id, Transition { old, new, .. }) in &plan.apps {
+            let Some(new) = new.as_deref() else { continue };
+            let old = old.as_deref();
+            let added =
+                new.max_instances().saturating_sub(old.map_or(0, App::max_instances)) as usize;
+            // An app has records for its version, its workload and each instance.
+            *growths.entry(tenant::of_app(id)).or_default() +=
+                encode(new).len() + (2 + added) * RECORD_BYTES;
+            only_shrinks &= old.is_some_and(|old| is_smaller(new, old));
+        }
+        let is_remedy = only_shrinks || plan.apps.values().any(|app| app.restores.is_some());
+        let shares = self.cx.store.shares();
+        let total = growths.values().sum();
+        for (group, growth) in growths {
+            let outcome = match is_remedy {
+                true => self.cx.check_ceilings(&group, growth, total),
+                false => shares.check(&group, growth).and(shares.check_total(total)),
+            };
+            outcome.map_err(|excess| Error::StoreFull { group, excess })?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether an app is removed, or keeps fewer of its instances.
+fn only_reduces(transition: &Transition) -> bool {
+    match (&transition.old, &transition.new) {
+        (Some(old), Some(new)) => new.only_scales_down(old),
+        (_, new) => new.is_none(),
+    }
+}
+
+fn is_smaller(new: &App, old: &App) -> bool {
+    new.only_scales_down(old)
+        || (new.max_instances() <= old.max_instances() && encode(new).len() < encode(old).len())
+}

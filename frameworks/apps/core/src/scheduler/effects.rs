@@ -1,0 +1,131 @@
+//! The effects of a plan that the changed fields of its definitions do not show.
+
+use mezzo_apps_model::{App, PluginVolume};
+
+use super::Scheduler;
+use crate::workload::{counted, volumes_to_reclaim};
+use crate::{Instance, Plan};
+
+impl Scheduler {
+    /// Returns one sentence for each effect. The sentences name only the apps and groups of `plan`.
+    pub fn effects(&self, plan: &Plan, force: bool) -> Vec<String> {
+        let mut effects = Vec::new();
+        for (id, group) in &plan.groups {
+            if group.old.is_some() && group.new.is_some() {
+                effects.push(format!("the settings of the group {id} change"));
+            }
+        }
+        for (id, transition) in &plan.apps {
+            if let Some(running) = self.deployments.of(id) {
+                let others = running.plan().apps.keys().any(|app| !plan.apps.contains_key(app));
+                let outcome = match (force || plan.reverts.is_some(), others) {
+                    (false, _) => "prevents this change, unless the change is forced",
+                    (true, false) => "ends",
+                    (true, true) => {
+                        "ends for this app; its other apps continue, except that dependent updates pause"
+                    }
+                };
+                effects.push(format!("the running deployment of {id} {outcome}"));
+            }
+            if self.is_held(id) && transition.new.is_some() {
+                effects
+                    .push(format!("{id} is held, so its instances change only after its adoption"));
+            }
+            if let (Some(old), None) = (&transition.old, &transition.new) {
+                effects.push(format!("{id}: remove"));
+                if old.is_resident() && !plan.destroys_volumes {
+                    effects.push(format!("the volumes of {id} are kept; `mezzo app volumes rm {id} --force` deletes them"));
+                }
+            }
+            if let Some(app) = &transition.new {
+                if self.workloads.awaited_job(id).is_some_and(|job| !plan.apps.contains_key(job))
+                    && !self.workloads.is_in_effect(app)
+                {
+                    effects.push(format!(
+                        "warning: {id} waits for a job; to scale its old version, first run \
+                         `mezzo app rollback {id}`"
+                    ));
+                }
+                if app.mezzo.runs_on_deploy() && app.config_version() == plan.version {
+                    effects
+                        .push(format!("{id} runs once, and the deployment waits for its success"));
+                }
+                effects.extend(self.effect_on_autoscaling(transition.old.as_deref(), app));
+                effects.extend(self.effects_on_volumes(transition.old.as_deref(), app));
+                if app.config_version() == plan.version {
+                    effects.extend(app.template_warning().map(|text| format!("warning: {text}")));
+                }
+                effects.extend(self.network_warnings(transition.old.as_deref(), app));
+            }
+        }
+        for warning in self.route_warnings(plan).iter().chain(&plan.warnings) {
+            effects.push(format!("warning: {warning}"));
+        }
+        effects
+    }
+
+    fn effects_on_volumes(&self, old: Option<&App>, app: &App) -> Vec<String> {
+        let id = &app.id;
+        let mut effects = Vec::new();
+        let known = old.map(App::plugin_volumes).unwrap_or_default();
+        for PluginVolume { driver, name, .. } in app.plugin_volumes() {
+            let is_known = known.iter().any(|known| known.driver == driver && known.name == name);
+            if !is_known && !self.cx.writers.has_writer(&app.role, &driver, &name) {
+                effects.push(format!(
+                    "the external volume {name} of {id} starts empty, unless its role has used it or the agents list it under existingVolumes"
+                ));
+            }
+        }
+        effects.extend(self.effects_of_scaling(old, app));
+        if old.is_none() && self.cx.kept.of_app(id).any(|kept| !kept.fits(app)) {
+            effects.push(format!(
+                "{id} does not get its kept volumes, because they have another role or other names"
+            ));
+        }
+        if old.is_some_and(|old| !old.persistent_volumes().eq(app.persistent_volumes())) {
+            for (name, size_mb) in self.larger_volumes(app) {
+                effects.push(format!("the volume {name} of {id} keeps its size of {size_mb} MiB"));
+            }
+        }
+        effects
+    }
+
+    /// Names the volumes that a new number of instances takes out of use, or back into use.
+    fn effects_of_scaling(&self, old: Option<&App>, app: &App) -> Vec<String> {
+        let id = &app.id;
+        let old_count = old.map_or(0, |old| old.instances);
+        let mut effects = Vec::new();
+        if app.instances == old_count {
+            return effects;
+        }
+
+        let mut added = app.instances.saturating_sub(old_count);
+        let mut keeping = Vec::new();
+        if let Some(workload) = self.workloads.get(id) {
+            for Instance { index, agent, .. } in workload.stopped_by_scaling(app.instances) {
+                let host = &agent.hostname;
+                effects
+                    .push(format!("{id} stops instance {index}, and keeps its volumes on {host}"));
+            }
+            for Instance { index, agent, .. } in workload.resumed_by_scaling(app.instances) {
+                let host = &agent.hostname;
+                effects.push(format!("{id} starts instance {index} with its volumes on {host}"));
+                added = added.saturating_sub(1);
+            }
+            keeping = workload.keeping();
+        }
+
+        for kept in volumes_to_reclaim(app, &self.cx.kept, &keeping, added) {
+            let host = &kept.agent.hostname;
+            effects.push(format!(
+                "{id} gets its kept volumes on {host} back, for instance {}",
+                kept.index
+            ));
+            added -= 1;
+        }
+        if old.is_some() && app.is_resident() && added > 0 && keeping.is_empty() {
+            effects.push(format!("{id} starts {} with empty volumes", counted(added, "instance")));
+        }
+        effects
+    }
+}

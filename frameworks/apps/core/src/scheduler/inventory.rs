@@ -1,0 +1,197 @@
+//! Finds the tasks and volumes that the records lack, in status updates and in the master's state.
+
+use std::collections::BTreeMap;
+
+use mezzo_apps_model::PodResources;
+use mezzo_proto::v1::master::response::GetState;
+use mezzo_proto::v1::{self, TaskStatus};
+use mezzo_toolkit::{AgentProfile, OwnedVolume};
+use mezzo_types::{AgentId, FrameworkId, Resource, Resources, TaskId};
+
+use super::Scheduler;
+use crate::InstanceId;
+use crate::holds::Location;
+use crate::instance::{VolumeState, has_ended};
+use crate::kept::Kept;
+
+/// The master's records of the tasks and the executor of one stray.
+#[derive(Default)]
+struct Listing {
+    agent: Option<AgentProfile>,
+    ports: Vec<u16>,
+    resources: Resources,
+}
+
+impl Listing {
+    fn add(&mut self, resources: &[v1::Resource], discovery: Option<&v1::DiscoveryInfo>) {
+        self.resources += Resources::from_iter(resources.iter().flat_map(Resource::from_proto));
+        self.ports.extend(discovery.into_iter().flat_map(host_ports));
+    }
+
+    fn into_location(self, framework: &FrameworkId) -> Option<Location> {
+        let Listing { agent, ports, resources } = self;
+        let size = PodResources {
+            cpus: resources.cpus().to_f64(),
+            mem: resources.mem_mb().to_f64(),
+            disk: resources.without(&resources.persistent_volumes()).disk_mb().to_f64(),
+            gpus: resources.gpus().to_f64() as u32,
+        };
+        let volumes = resources.iter().filter_map(|resource| OwnedVolume::of(resource, framework));
+        Some(Location {
+            agent: agent?,
+            ports,
+            size,
+            disks: volumes.map(|(_, disk)| disk).collect(),
+        })
+    }
+}
+
+impl Scheduler {
+    /// Returns whether an unknown task may be newer than the records, and must therefore keep running.
+    pub(super) fn is_stray(&self, id: &InstanceId, task: &TaskId) -> bool {
+        let stored = self.workloads.instance(id).map(|instance| instance.task.incarnation);
+        let stored = stored.or(self.cx.kept.get(id).map(|kept| kept.incarnation));
+        let stored = stored.or(self.cx.holds.abandoned(id));
+        let incarnation = InstanceId::split_task(task).map(|(_, incarnation)| incarnation);
+        self.cx.holds.may_lack(id) && incarnation > stored && !self.cx.releases.contains(id)
+    }
+
+    /// Holds the app of a live task for which [`is_stray`](Self::is_stray) is true.
+    pub(super) fn record_stray(&mut self, id: &InstanceId, status: &TaskStatus) {
+        let stray = self.cx.holds.entry(&id.app).strays.entry(id.clone()).or_default();
+        let is_new = stray.statuses.insert(TaskId::from(&status.task_id), status.clone()).is_none();
+        self.cx.needs_inventory |= is_new;
+    }
+
+    pub(super) fn take_inventory(&mut self, state: GetState) {
+        let Some([first_id, framework]) = self.framework_ids.clone() else { return };
+        let listed = state.get_agents.unwrap_or_default();
+        let has_all_agents =
+            listed.recovered_agents.is_empty() && listed.unreachable_agents.is_empty();
+        self.cx.holds.set_has_all_agents(has_all_agents);
+        let mut agents = BTreeMap::new();
+        for agent in listed.agents {
+            if let Some(profile) = self.profile_of(agent.agent_info) {
+                self.keep_unknown_volumes(&profile, &agent.total_resources);
+                agents.insert(profile.id.clone(), profile);
+            }
+        }
+
+        let mut strays: BTreeMap<InstanceId, Listing> = BTreeMap::new();
+        for task in state.get_tasks.unwrap_or_default().tasks {
+            if framework != *task.framework_id.value {
+                continue;
+            }
+            let Some(id) = InstanceId::parse(&task.task_id.value) else { continue };
+            let is_stray = self.is_stray(&id, &TaskId::from(&task.task_id));
+            let is_awaited = self.workloads.instance(&id).is_some_and(|stored| !stored.confirmed);
+            if is_stray || is_awaited {
+                self.update(latest_status(&task));
+            }
+            if is_stray && !has_ended(task.state()) {
+                let listing = strays.entry(id).or_default();
+                listing.agent = agents.get(&AgentId::from(&task.agent_id)).cloned();
+                listing.add(&task.resources, task.discovery.as_ref());
+            }
+        }
+        // The ports and volumes of a pod belong to its executor.
+        for executor in state.get_executors.unwrap_or_default().executors {
+            let info = executor.executor_info;
+            let name = info.executor_id.value.trim_start_matches("marathon-");
+            if info.framework_id.is_some_and(|id| framework == *id.value)
+                && let Some(listing) = InstanceId::parse(name).and_then(|id| strays.get_mut(&id))
+            {
+                listing.add(&info.resources, info.discovery.as_ref());
+            }
+        }
+        for (id, listing) in strays {
+            if self.is_held(&id.app)
+                && let Some(stray) = self.cx.holds.entry(&id.app).strays.get_mut(&id)
+            {
+                stray.location = listing.into_location(&first_id);
+                self.cx.changed_endpoints.insert(id.app);
+            }
+        }
+        self.cx.needs_inventory = false;
+        self.ask_about_unlisted_strays();
+    }
+
+    /// Describes an agent. Only offers have its IP address, so that comes from a stored instance if possible.
+    fn profile_of(&self, info: v1::AgentInfo) -> Option<AgentProfile> {
+        let mut profile = AgentProfile::of_info(info)?;
+        let neighbours = self.cx.agents.instances(&profile.id);
+        let stored = neighbours.iter().find_map(|id| self.workloads.instance(id)?.agent.ip);
+        profile.ip = stored.or(profile.ip);
+        Some(profile)
+    }
+
+    /// Keeps the volumes of unknown instances, so that their apps do not start on empty volumes.
+    fn keep_unknown_volumes(&mut self, agent: &AgentProfile, resources: &[v1::Resource]) {
+        let Some([framework, _]) = &self.framework_ids else { return };
+        let cx = &mut self.cx;
+        let mut found: BTreeMap<InstanceId, Kept> = BTreeMap::new();
+        for resource in resources.iter().flat_map(Resource::from_proto) {
+            let Some((owner, disk)) = OwnedVolume::of(&resource, framework) else { continue };
+            let Some(id) = InstanceId::parse(owner) else { continue };
+            let is_known = self.workloads.instance(&id).is_some()
+                || cx.kept.get(&id).is_some()
+                || cx.releases.contains(&id);
+            if cx.holds.may_lack(&id) && !is_known {
+                let kept = found.entry(id.clone()).or_insert_with(|| Kept {
+                    index: id.first_index().unwrap_or(0),
+                    instance: id,
+                    role: resource.reservation_role().unwrap_or_default().to_owned(),
+                    agent: agent.clone(),
+                    disks: Vec::new(),
+                    volume_state: VolumeState::Used,
+                    precedence: 0,
+                    incarnation: 0,
+                });
+                kept.disks.push(disk);
+            }
+        }
+        for kept in found.into_values() {
+            // An app that waits for new volumes takes these instead.
+            self.workloads.change(&kept.instance.app, |_| ());
+            cx.kept.keep(kept, &mut cx.store);
+        }
+    }
+
+    /// A task that the master does not list has usually ended, and its last update was lost with the backup.
+    fn ask_about_unlisted_strays(&mut self) {
+        let cx = &mut self.cx;
+        let strays = cx.holds.iter().flat_map(|(_, hold)| hold.strays.values());
+        for stray in strays.filter(|stray| stray.location.is_none()) {
+            for (task, status) in &stray.statuses {
+                if let Some(agent) = &status.agent_id {
+                    cx.reconciliation.insert(cx.now, (task.clone(), agent.into()));
+                }
+            }
+        }
+    }
+}
+
+/// Returns the status with which the master would answer RECONCILE.
+fn latest_status(task: &v1::Task) -> TaskStatus {
+    TaskStatus {
+        task_id: task.task_id.clone(),
+        agent_id: Some(task.agent_id.clone()),
+        state: task.state,
+        uuid: None,
+        reason: None,
+        ..task.statuses.last().cloned().unwrap_or_default()
+    }
+}
+
+/// Returns the host ports of a task, in the order of its definition.
+fn host_ports(discovery: &v1::DiscoveryInfo) -> Vec<u16> {
+    let is_on_host = |port: &&v1::Port| {
+        let mut labels = port.labels.iter().flat_map(|labels| &labels.labels);
+        !labels.any(|label| label.key == "network-scope" && label.value() == "container")
+    };
+    let ports = discovery.ports.iter().flat_map(|ports| &ports.ports).filter(is_on_host);
+    let mut numbers = Vec::from_iter(ports.filter_map(|port| u16::try_from(port.number).ok()));
+    // A port has an entry for each of its protocols.
+    numbers.dedup();
+    numbers
+}

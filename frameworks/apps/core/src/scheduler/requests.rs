@@ -1,0 +1,293 @@
+//! Changes and commands of users.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use mezzo_apps_model::{App, Invalid, PathId};
+use mezzo_types::Now;
+
+use super::Scheduler;
+use crate::context::Context;
+use crate::holds::Hold;
+use crate::plan::Draft;
+use crate::workload::Workload;
+use crate::{
+    Change, Command, DeploymentId, Error, Event, Goal, Immovable, Instance, InstanceId, Plan,
+    Transition,
+};
+
+impl Scheduler {
+    /// Validates a change and returns its effects, without changing anything. [`Plan::pin_secrets`] completes the plan.
+    pub fn plan(&self, now: Now, change: Change) -> Result<Plan, Error> {
+        let mut draft = Draft::new(&self.catalog, &self.cx.config, now.into());
+        let mut reverts = None;
+        let mut victims = Vec::new();
+        let destroys_volumes = matches!(change, Change::RemoveApp(_) | Change::RemoveGroup(_));
+        match change {
+            Change::Define(definitions) => {
+                for app in &definitions.apps {
+                    self.check_volume_sizes(app)?;
+                }
+                let repeated = self.repeated_apps(&definitions.apps);
+                draft.define(definitions)?;
+                for id in &repeated {
+                    draft.restart(id)?;
+                }
+            }
+            Change::RemoveApp(id) => draft.remove_app(&id)?,
+            Change::RemoveGroup(id) => draft.remove_group(&id)?,
+            Change::Restart(ids) => {
+                for id in ids {
+                    if self.is_held(&id) {
+                        return Err(Error::Held(id));
+                    }
+                    draft.restart(&id)?;
+                }
+            }
+            Change::ScaleGroup(id, factor) => draft.scale_group(&id, factor)?,
+            Change::RevertGroup(id, version) => draft.revert_group(&id, version)?,
+            Change::RollBack(id) => {
+                draft.roll_back(
+                    self.deployments.get(id).ok_or(Error::UnknownDeployment(id))?.plan(),
+                );
+                reverts = Some(id);
+            }
+            Change::RollBackApp(id, version) => {
+                reverts = self.roll_back_app(&mut draft, &id, version)?
+            }
+            Change::KillAndScale(ids) => victims = self.scale_down(&mut draft, ids)?,
+        }
+        Ok(Plan { reverts, destroys_volumes, victims, ..self.finish(draft)? })
+    }
+
+    /// Stores the definitions of a plan, and starts its deployment. `force` takes its apps out of the deployments that
+    /// have locked them. The scheduler must not have changed since [`plan`](Self::plan).
+    pub fn deploy(&mut self, now: Now, plan: Plan, force: bool) -> Result<Arc<Plan>, Error> {
+        self.cx.now = now;
+        let conflicts = self.conflicts(&plan);
+        let is_in_use =
+            |id: &PathId| self.workloads.get(id).is_some() || self.deployments.of(id).is_some();
+        self.catalog.purge_removed(&mut self.cx, is_in_use);
+        if !conflicts.is_empty() && !force && plan.reverts.is_none() {
+            return Err(Error::Locked(conflicts.into_iter().collect()));
+        }
+        if conflicts.is_empty() {
+            self.check_deployments(&plan)?;
+        }
+        self.check_storage(&plan)?;
+        let reason = if plan.reverts.is_some() {
+            "a user rolled it back"
+        } else {
+            "a forced change replaced it"
+        };
+        if plan.destroys_volumes {
+            for id in plan.apps.keys() {
+                self.kill_strays(id);
+            }
+        }
+        let plan = self.start(plan, reason);
+        self.settle();
+        Ok(plan)
+    }
+
+    /// Carries out a command.
+    pub fn execute(&mut self, now: Now, command: Command) -> Result<(), Error> {
+        self.cx.now = now;
+        match command {
+            Command::Cancel(id) => self.cancel(id)?,
+            Command::Adopt(id) => self.adopt(&id)?,
+            Command::Discard(id) => self.discard(&id)?,
+            Command::DeleteKeptVolumes(id) => self.delete_kept_volumes(&id)?,
+            Command::Kill { instances, wipe } => {
+                for id in &instances {
+                    self.existing_instance(id)?;
+                }
+                for id in instances {
+                    self.workloads
+                        .change(&id.app, |workload| workload.kill(&id, wipe, &mut self.cx));
+                }
+            }
+            Command::AssignDomain { name, role } => {
+                self.catalog.domains.assign(name, role, &mut self.cx.store)?
+            }
+            Command::ReleaseDomain(name) => {
+                self.catalog.domains.release(name, &mut self.cx.store)?
+            }
+            Command::ConfigureRouters(settings) => {
+                self.catalog.routes.configure(settings, &mut self.cx)
+            }
+            Command::ResetDelay(id) => _ = self.command(&id, Workload::reset_failures)?,
+            Command::Promote(id) if self.failed_job_phrase(&id).is_some() => {
+                if let Some(deployment) = self.deployments.of(&id) {
+                    self.workloads.begin(&id, deployment.plan(), &mut self.cx);
+                }
+            }
+            Command::Promote(id) => {
+                self.command(&id, Workload::promote)?.ok_or(Error::NothingToPromote(id))??
+            }
+            Command::Rebalance(id) => {
+                let outcome = match self.deployments.of(&id) {
+                    Some(_) => Err(Immovable::Deploying),
+                    None => {
+                        self.command(&id, Workload::rebalance)?.unwrap_or(Err(Immovable::Unsettled))
+                    }
+                };
+                outcome.map_err(|reason| Error::NotRebalanceable(id, reason))?
+            }
+            Command::StartRun(id) if self.is_held(&id) => return Err(Error::Held(id)),
+            Command::StartRun(id) => {
+                self.command(&id, Workload::start_run)?.ok_or(Error::NotAJob(id))??
+            }
+            Command::StopRuns(id) => {
+                self.command(&id, Workload::stop_runs)?.ok_or(Error::NotAJob(id.clone()))??;
+                for task in self.cx.holds.get(&id).into_iter().flat_map(Hold::stray_tasks) {
+                    self.cx.kills.request(task.clone());
+                }
+            }
+        }
+        self.settle();
+        Ok(())
+    }
+
+    /// Lowers `instances` by one for each index, and returns the instances that are not already leaving.
+    fn scale_down(
+        &self,
+        draft: &mut Draft,
+        ids: Vec<InstanceId>,
+    ) -> Result<Vec<InstanceId>, Error> {
+        let mut slots = BTreeSet::new();
+        let mut victims = Vec::new();
+        for id in ids {
+            let instance = self.existing_instance(&id)?;
+            let app = draft.existing_app(&id.app)?;
+            if app.mezzo.job.is_some() || app.mezzo.instances.is_some() || app.autoscale().is_some()
+            {
+                let message =
+                    format!("'{}' has no fixed number of instances; kill without scale", app.id);
+                return Err(Invalid::at("/instances", message).into());
+            }
+            if instance.goal == Goal::Running && slots.insert((id.app.clone(), instance.index)) {
+                draft.put(App { instances: app.instances.saturating_sub(1), ..app });
+                victims.push(id);
+            }
+        }
+        Ok(victims)
+    }
+
+    pub(super) fn finish(&self, draft: Draft) -> Result<Plan, Error> {
+        let plan = draft.finish(|id| self.workloads.get(id)?.stable().cloned())?;
+        self.check_definitions(&plan)?;
+        Ok(plan)
+    }
+
+    fn conflicts(&self, plan: &Plan) -> BTreeSet<DeploymentId> {
+        let locking = plan.apps.keys().filter_map(|id| self.deployments.of(id));
+        locking.map(|deployment| deployment.plan().id).chain(plan.reverts).collect()
+    }
+
+    /// Starts a plan. The deployments that have locked its apps fail with `reason`.
+    pub(super) fn start(&mut self, plan: Plan, reason: &str) -> Arc<Plan> {
+        let plan = Arc::new(Plan { id: DeploymentId(self.cx.ids.next_uuid().0), ..plan });
+        for id in self.conflicts(&plan) {
+            let rollback = (plan.reverts == Some(id)).then_some(plan.id);
+            self.fail(id, reason, rollback, |app| plan.apps.contains_key(app));
+        }
+        let Scheduler { catalog, deployments, workloads, cx, .. } = self;
+        catalog.commit(&plan, cx, |id| {
+            let running = workloads.get(id).into_iter().flat_map(Workload::versions);
+            running.chain(plan.apps[id].versions().into_iter().flatten()).collect()
+        });
+        for transition in plan.apps.values() {
+            announce_health_checks(transition, cx);
+        }
+        let mut victims_by_app = BTreeMap::<_, Vec<_>>::new();
+        for id in &plan.victims {
+            victims_by_app.entry(&id.app).or_default().push(id);
+        }
+        for (id, victims) in victims_by_app {
+            let Some(app) = catalog.app(id) else { continue };
+            let workload = workloads.get_or_create(app);
+            workload.set_target(app, None, cx);
+            workload.retire(&victims, cx);
+        }
+        if let Some(deployment) = deployments.start(&plan, cx) {
+            workloads.begin_step(deployment, catalog, cx);
+        }
+        plan
+    }
+
+    /// Ends a deployment for the apps for which `leaves` is true. Its other unfinished apps continue in a new deployment.
+    pub(super) fn fail(
+        &mut self,
+        id: DeploymentId,
+        reason: &str,
+        rollback: Option<DeploymentId>,
+        leaves: impl Fn(&PathId) -> bool,
+    ) {
+        let Scheduler { deployments, workloads, cx, .. } = self;
+        let Some(failed) = deployments.fail(id, reason, rollback, cx) else { return };
+        for (id, transition) in &failed.plan().apps {
+            workloads.stop_waiting(id);
+            workloads.change(id, |workload| {
+                workload.watch(false, cx);
+                if transition.new.is_none() && rollback.is_some() && leaves(id) {
+                    workload.keep_volumes(cx);
+                }
+            });
+        }
+        self.pause_dependents(&failed, &leaves);
+        let remainder = failed.remainder(leaves);
+        if !remainder.apps.is_empty() {
+            self.begin_deployment(remainder);
+        }
+    }
+
+    /// Starts the deployment of a plan whose definitions are already stored.
+    pub(super) fn begin_deployment(&mut self, plan: Plan) {
+        let plan = Arc::new(Plan { id: DeploymentId(self.cx.ids.next_uuid().0), ..plan });
+        if let Some(deployment) = self.deployments.start(&plan, &mut self.cx) {
+            self.workloads.begin_step(deployment, &self.catalog, &mut self.cx);
+        }
+    }
+
+    /// Ends a deployment. All its apps adopt their definitions at once, and removed apps keep their remaining volumes.
+    fn cancel(&mut self, id: DeploymentId) -> Result<(), Error> {
+        let plan = self.deployments.get(id).ok_or(Error::UnknownDeployment(id))?.plan().clone();
+        self.fail(id, "a user cancelled it", None, |_| true);
+        let Scheduler { workloads, cx, .. } = self;
+        for (id, Transition { new, restores, .. }) in &plan.apps {
+            match new {
+                Some(app) => workloads.get_or_create(app).set_target(app, *restores, cx),
+                None => _ = workloads.change(id, |workload| workload.keep_volumes(cx)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Passes a command to an app's workload. Returns `None` if no deployment has reached the app yet.
+    fn command<T>(
+        &mut self,
+        id: &PathId,
+        command: fn(&mut Workload, &mut Context) -> T,
+    ) -> Result<Option<T>, Error> {
+        self.catalog.app(id).ok_or_else(|| Error::UnknownApp(id.clone()))?;
+        Ok(self.workloads.change(id, |workload| command(workload, &mut self.cx)))
+    }
+
+    fn existing_instance(&self, id: &InstanceId) -> Result<&Instance, Error> {
+        self.workloads.instance(id).ok_or_else(|| Error::UnknownInstance(id.clone()))
+    }
+}
+
+fn announce_health_checks(transition: &Transition, cx: &mut Context) {
+    let [old, new] = [&transition.old, &transition.new]
+        .map(|app| app.as_ref().filter(|app| !app.health_checks.is_empty()));
+    if old.map(|app| app.config_version()) != new.map(|app| app.config_version()) {
+        if let Some(old) = old {
+            cx.emit(Event::HealthChecksRemoved(old.id.clone()));
+        }
+        if let Some(new) = new {
+            cx.emit(Event::HealthChecksAdded(new.clone()));
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! Finds the apps that need a secret.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use mezzo_apps_model::api::{SecretUse, SecretUseKind};
+use mezzo_apps_model::{App, PathId};
+use mezzo_types::SecretName;
+
+use super::Scheduler;
+
+impl Scheduler {
+    /// Returns the secrets of a role that apps run with, or may launch with before a user changes the apps again.
+    pub fn secret_uses(&self, role: &str) -> BTreeSet<SecretUse> {
+        let mut uses = BTreeSet::new();
+        for current in self.catalog.apps(&PathId::root()) {
+            let own = uses_of(current, role);
+            for earlier in self.definitions_in_effect(&current.id) {
+                for entry in uses_of(earlier, role).difference(&own) {
+                    uses.insert(SecretUse { kind: SecretUseKind::Earlier, ..entry.clone() });
+                }
+            }
+            uses.extend(own);
+        }
+        uses
+    }
+
+    /// Returns each configuration that an app's instances have or approach, and the target of an automatic rollback.
+    fn definitions_in_effect(&self, id: &PathId) -> Vec<&App> {
+        let Some(workload) = self.workloads.get(id) else { return Vec::new() };
+        let running = self.instances(id).map(|instance| &instance.app);
+        let mut definitions = BTreeMap::new();
+        for app in running.chain([workload.app()]).chain(workload.stable()) {
+            definitions.insert(app.config_version(), app.as_ref());
+        }
+        definitions.into_values().collect()
+    }
+}
+
+fn uses_of(app: &App, role: &str) -> BTreeSet<SecretUse> {
+    let mut uses = BTreeSet::new();
+    if app.role != role {
+        return uses;
+    }
+    for source in app.secret_sources() {
+        let Ok(SecretName { name, version }) = source.parse() else { continue };
+        let kind = if version.is_some() { SecretUseKind::Explicit } else { SecretUseKind::Pinned };
+        let version = version.or(app.pinned_version(source));
+        uses.insert(SecretUse { name, app: Some(app.id.clone()), version, kind });
+    }
+    for SecretName { name, version } in app.registry_logins() {
+        let kind = SecretUseKind::Login;
+        uses.insert(SecretUse { name, app: Some(app.id.clone()), version, kind });
+    }
+    uses
+}

@@ -1,0 +1,285 @@
+//! Read access for the API.
+
+use std::sync::Arc;
+
+use mezzo_apps_model::api::{self, DeploymentState};
+use mezzo_apps_model::{App, PathId, Stored};
+use mezzo_toolkit::{Mismatch, Rejections, mark_gone_advice};
+use mezzo_types::{AgentId, FrameworkId, Now};
+
+use super::Scheduler;
+use crate::workload::Workload;
+use crate::writers::Writer;
+use crate::{Catalog, Deployment, DeploymentId, Error, Failure, Instance, InstanceId, QueueEntry};
+
+impl Scheduler {
+    /// Returns the id to subscribe with; `None` before the first subscription.
+    pub fn framework_id(&self) -> Option<&FrameworkId> {
+        self.framework_ids.as_ref().map(|[_, current]| current)
+    }
+
+    /// Returns the definitions of apps and groups.
+    pub fn catalog(&self) -> &Catalog {
+        &self.catalog
+    }
+
+    /// Returns an app's instances that have a task, by index. A removed app has instances until its tasks have ended.
+    pub fn instances<'a>(&'a self, app: &PathId) -> impl Iterator<Item = &'a Instance> + use<'a> {
+        self.workloads
+            .get(app)
+            .into_iter()
+            .flat_map(Workload::instances)
+            .filter(|instance| !instance.is_idle())
+    }
+
+    /// Returns an app's instances that have volumes but no task.
+    pub fn reservations<'a>(
+        &'a self,
+        app: &PathId,
+    ) -> impl Iterator<Item = &'a Instance> + use<'a> {
+        let instances = self.workloads.get(app).into_iter().flat_map(Workload::instances);
+        instances.filter(|instance| instance.is_idle() && instance.is_resident())
+    }
+
+    /// Returns the instances of all apps that have a task.
+    pub fn all_instances(&self) -> impl Iterator<Item = &Instance> {
+        self.workloads.iter().flat_map(Workload::instances).filter(|instance| !instance.is_idle())
+    }
+
+    /// Returns an instance that has a task or volumes.
+    pub fn instance(&self, id: &InstanceId) -> Option<&Instance> {
+        self.workloads.instance(id).filter(|instance| !instance.is_idle() || instance.is_resident())
+    }
+
+    /// Returns the instances that a drain of `agent` stops without starting them on another agent first.
+    pub fn pinned(&self, agent: &AgentId) -> Vec<api::PinnedInstance> {
+        let pinned = self.cx.agents.instances(agent).into_iter().filter_map(|id| {
+            let workload = self.workloads.get(&id.app)?;
+            let instance = workload.instance(&id)?;
+            let reason = workload.pin(instance, &self.cx)?;
+            Some(api::PinnedInstance { app: id.app, index: instance.index, reason })
+        });
+        let mut pinned = Vec::from_iter(pinned);
+        pinned.sort_by_key(|instance| (instance.app.clone(), instance.index));
+        pinned
+    }
+
+    /// Returns whether an app is held, or has fewer ready instances than it should.
+    pub fn needs_attention(&self, app: &PathId) -> bool {
+        let expected = self.workloads.get(app).map_or(0, Workload::expected);
+        let ready = self.instances(app).filter(|instance| instance.is_ready()).count();
+        self.is_held(app) || ready < expected as usize
+    }
+
+    /// Returns the latest failure of an app's tasks.
+    pub fn last_failure(&self, app: &PathId) -> Option<&Failure> {
+        self.workloads.get(app)?.last_failure()
+    }
+
+    /// Returns the active and the latest ended runs of a job, oldest first.
+    pub fn runs(&self, job: &PathId) -> &[api::Run] {
+        self.workloads.get(job).map_or(&[], Workload::runs)
+    }
+
+    /// Returns the running deployments.
+    pub fn deployments(&self) -> impl Iterator<Item = &Deployment> {
+        self.deployments.iter()
+    }
+
+    /// Returns a running deployment.
+    pub fn deployment(&self, id: DeploymentId) -> Option<&Deployment> {
+        self.deployments.get(id)
+    }
+
+    /// Returns the deployment that has locked an app.
+    pub fn deployment_of(&self, app: &PathId) -> Option<&Deployment> {
+        self.deployments.of(app)
+    }
+
+    /// Returns the state of a deployment that is running, or has recently ended under this leader.
+    pub fn deployment_status(&self, id: DeploymentId) -> Option<api::Deployment> {
+        let Some(running) = self.deployments.get(id) else {
+            return self.deployments.ended(id).cloned();
+        };
+        Some(self.status_of(running, running.plan().apps.keys().cloned().collect()))
+    }
+
+    /// Returns the apps that have instances to launch.
+    pub fn queue(&self, now: Now) -> impl Iterator<Item = QueueEntry<'_>> {
+        self.queue.iter().filter(|(need, _)| need.count > 0).filter_map(move |(need, offers)| {
+            let delay = self.workloads.get(&need.app.id)?.delay(now);
+            Some(QueueEntry { app: &need.app, count: need.count, delay, offers })
+        })
+    }
+
+    /// Returns whether an app waits for offers that no quota limit is known to withhold.
+    pub fn waits_for_offers(&self, id: &PathId) -> bool {
+        let is_limited = self.workloads.get(id).and_then(Workload::quota_phrase).is_some();
+        let lacks_resources =
+            self.queue.get(id).is_some_and(|(need, offers)| self.lacks_resources(need, offers));
+        self.cx.roles.demands.contains(id) && lacks_resources && !is_limited
+    }
+
+    /// Returns the state of an app or job, without its routes. Its deployment lists no other apps, and its
+    /// explanation names only apps that `may_view` accepts.
+    pub fn status(
+        &self,
+        now: Now,
+        id: &PathId,
+        may_view: impl Fn(&PathId) -> bool,
+    ) -> Option<api::AppStatus> {
+        let app = self.catalog.app(id)?;
+        let workload = self.workloads.get(id);
+        let last_failure = self.last_failure(id).cloned();
+        Some(api::AppStatus {
+            app: App::clone(app),
+            target: workload.map_or(app.instances, Workload::expected),
+            instances: workload.into_iter().flat_map(Workload::instance_statuses).collect(),
+            deployment: self
+                .deployments
+                .of(id)
+                .map(|running| self.status_of(running, vec![id.clone()])),
+            ready: self.instances(id).filter(|instance| instance.is_ready()).count(),
+            unknown: workload.map_or(0, |workload| workload.unknown().count()),
+            silent_agents: workload.map(Workload::silent_agents).unwrap_or_default(),
+            waiting: self.obstacle(now, app, may_view),
+            drain_warning: workload.and_then(Workload::drain_warning),
+            sleeping: self.is_sleeping(id),
+            autoscale: workload.and_then(|workload| workload.autoscale_status(now, &self.cx)),
+            rebalance: workload.and_then(Workload::rebalance_status),
+            held: self.is_held(id),
+            gave_up: workload.is_some_and(Workload::gave_up),
+            last_failure: last_failure.map(|Failure { task_id, host, message, time, .. }| {
+                api::TaskFailure { task_id, host, message, time }
+            }),
+            router_port: None,
+            routes: Vec::new(),
+            last_run: self.runs(id).last().cloned(),
+            next_run_at: workload.and_then(Workload::next_run),
+        })
+    }
+
+    /// Explains why an app has fewer instances than it should. Only the agents that have made offers are listed.
+    /// The summary names only apps that `may_view` accepts.
+    pub fn explain(
+        &self,
+        now: Now,
+        id: &PathId,
+        may_view: impl Fn(&PathId) -> bool,
+    ) -> Option<api::Explanation> {
+        let obstacle = self.obstacle(now, self.catalog.app(id)?, may_view);
+        let summary = match self.workloads.get(id) {
+            Some(workload) => workload.summary(now, obstacle),
+            None => obstacle?,
+        };
+        let rejections = self.queue.rejections(id).into_iter().flat_map(Rejections::iter);
+        let cause = |mismatch: &Mismatch| api::Cause {
+            phrase: mismatch.cause(),
+            remedy: mismatch.remedy().map(str::to_owned),
+        };
+        let agents = rejections.map(|(_, rejection)| api::AgentReason {
+            host: rejection.hostname.clone(),
+            reason: Vec::from_iter(rejection.mismatches.iter().map(Mismatch::to_string)).join("; "),
+            causes: rejection.mismatches.iter().map(cause).collect(),
+        });
+        let autoscale =
+            self.workloads.get(id).and_then(|workload| workload.autoscale_status(now, &self.cx));
+        Some(api::Explanation { summary, agents: agents.collect(), autoscale })
+    }
+
+    fn obstacle(&self, now: Now, app: &App, may_view: impl Fn(&PathId) -> bool) -> Option<String> {
+        if let Some(hold) = self.cx.holds.get(&app.id) {
+            return Some(self.describe_hold(&app.id, hold));
+        }
+        if let Some(shortage) = &self.cx.config.disk_shortage {
+            return Some(format!(
+                "launches are off, because the leading master's disk is full: {shortage}"
+            ));
+        }
+        if self.cx.config.no_launches {
+            return Some(
+                "launches are off, because the scheduler runs with --no-launches".to_owned(),
+            );
+        }
+        if let Err(error) = app.check_expansion() {
+            return Some(Error::TooLarge(app.id.clone(), error).to_string());
+        }
+        if let Some(job) = self.workloads.awaited_job(&app.id) {
+            let waiting = || format!("the deployment waits for the job {job}");
+            return Some(self.failed_job_phrase(&app.id).unwrap_or_else(waiting));
+        }
+        let workload = self.workloads.get(&app.id);
+        let rejections = self.queue.rejections(&app.id);
+        if let Some(deployment) = self.deployments.of(&app.id)
+            && workload.is_none_or(|workload| workload.app().version != app.version)
+        {
+            let step = deployment.step() + 1;
+            let steps = deployment.plan().steps.len();
+            let other = deployment.pending().first()?;
+            let other = if may_view(other) { other.as_str() } else { "another app" };
+            return Some(format!("the deployment waits for {other} in step {step} of {steps}"));
+        }
+        if rejections.is_some() && !self.cx.is_subscribed() {
+            return Some(
+                "no instance can start, because the scheduler is not connected to a master"
+                    .to_owned(),
+            );
+        }
+        if let Some(writer) = workload?.awaited_writer() {
+            return self.describe_writer(writer, may_view);
+        }
+        workload?.obstacle(now, rejections).or_else(|| workload?.postponed_update_phrase(&self.cx))
+    }
+
+    fn describe_writer(
+        &self,
+        writer: &Writer,
+        may_view: impl Fn(&PathId) -> bool,
+    ) -> Option<String> {
+        let Writer { instance: id, volume } = writer;
+        let instance = self.workloads.instance(id)?;
+        let app = if may_view(&id.app) { id.app.as_str() } else { "another app" };
+        let host = &instance.agent.hostname;
+        let mut phrase = format!(
+            "the next instance waits for the external volume {volume}, to which {app} writes on {host}"
+        );
+        if instance.is_suspect() {
+            phrase += &format!("; if that machine is lost, {}", mark_gone_advice(host));
+        }
+        Some(phrase)
+    }
+
+    fn status_of(&self, deployment: &Deployment, apps: Vec<PathId>) -> api::Deployment {
+        if let Some(reason) = apps.iter().find_map(|id| self.failed_job_phrase(id)) {
+            return deployment.status(apps, DeploymentState::Paused, Some(reason));
+        }
+        let pending = apps.iter().filter(|id| deployment.pending().contains(id));
+        let mut pending = pending.filter_map(|id| self.workloads.get(id));
+        let (state, reason) = match pending.clone().find_map(Workload::paused_state) {
+            Some(paused) => paused,
+            None => {
+                let obstacle = pending.find_map(|workload| {
+                    let phrase =
+                        workload.quota_phrase().or_else(|| workload.unconfirmed_stop_phrase())?;
+                    Some(format!("{}: {phrase}", workload.id()))
+                });
+                (DeploymentState::Running, obstacle)
+            }
+        };
+        deployment.status(apps, state, reason)
+    }
+}
+
+impl Stored for Scheduler {
+    fn app(&self, id: &PathId) -> Option<&App> {
+        self.catalog.app(id).map(Arc::as_ref)
+    }
+
+    fn autoscaled_count(&self, id: &PathId) -> Option<u32> {
+        self.workloads.get(id)?.autoscaled_count()
+    }
+
+    fn enforces_role(&self, group: &PathId) -> Option<bool> {
+        self.catalog.group(group).map(|group| group.settings.enforce_role)
+    }
+}

@@ -1,0 +1,89 @@
+//! The persistent volumes of apps, as users see them.
+
+use mezzo_apps_model::api::{Volume, VolumeState};
+use mezzo_apps_model::{App, Invalid, PathId, Timestamp};
+
+use super::Scheduler;
+use crate::Error;
+use crate::kept::Kept;
+use crate::workload::Workload;
+
+impl Scheduler {
+    /// Returns the volumes of the app `id`, or of the apps in the group `id`, ordered by app and index.
+    pub fn volumes(&self, id: &PathId) -> Vec<Volume> {
+        let mut volumes = Vec::new();
+        for instance in self.workloads.within(id).flat_map(Workload::instances) {
+            if instance.is_resident() {
+                let state = if instance.is_idle() { VolumeState::Idle } else { VolumeState::Used };
+                volumes.extend(describe(&Kept::of(instance), state));
+            }
+        }
+        volumes.extend(self.cx.kept.within(id).flat_map(|kept| describe(kept, VolumeState::Kept)));
+        volumes.sort_by(|left, right| (&left.app, left.index).cmp(&(&right.app, right.index)));
+        volumes
+    }
+
+    pub(super) fn delete_kept_volumes(&mut self, app: &PathId) -> Result<(), Error> {
+        // The tasks of a held app may still use these volumes.
+        if self.is_held(app) {
+            return Err(Error::Held(app.clone()));
+        }
+        let cx = &mut self.cx;
+        let ids = Vec::from_iter(cx.kept.of_app(app).map(|kept| kept.instance.clone()));
+        if ids.is_empty() {
+            return Err(Error::NoKeptVolumes(app.clone()));
+        }
+        for id in ids {
+            if let Some(kept) = cx.kept.remove(&id, &mut cx.store) {
+                cx.releases.request(kept, &mut cx.store, &mut cx.roles);
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses a request to shrink a volume. An earlier version may return, because it does not ask for that.
+    pub(super) fn check_volume_sizes(&self, app: &App) -> Result<(), Invalid> {
+        let is_earlier_version = app.version != Timestamp::default();
+        if is_earlier_version {
+            return Ok(());
+        }
+        let Some(current) = self.catalog.app(&app.id) else { return Ok(()) };
+        for (name, size_mb) in self.larger_volumes(app) {
+            let size_in = |app: &App| {
+                app.persistent_volumes()
+                    .find(|(other, _)| *other == name)
+                    .map(|(_, volume)| volume.size)
+            };
+            if size_in(app) != size_in(current) {
+                let rule = format!("the volume '{name}' has {size_mb} MiB, and cannot shrink");
+                return Err(Invalid::at(app.volumes_path(), rule));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the names and sizes of the existing volumes that are larger than `app` defines.
+    pub(super) fn larger_volumes<'a>(&self, app: &'a App) -> Vec<(&'a String, f64)> {
+        let larger = app.persistent_volumes().filter_map(|(name, volume)| {
+            let disks =
+                self.workloads.get(&app.id)?.instances().flat_map(|instance| &instance.disks);
+            let sizes = disks.filter(|disk| disk.name == *name).map(|disk| disk.size_mb);
+            let size_mb = sizes.reduce(f64::max)?;
+            (size_mb > volume.size as f64).then_some((name, size_mb))
+        });
+        larger.collect()
+    }
+}
+
+fn describe(reservation: &Kept, state: VolumeState) -> Vec<Volume> {
+    let volumes = reservation.disks.iter().map(|disk| Volume {
+        app: reservation.instance.app.clone(),
+        index: reservation.index,
+        name: disk.name.clone(),
+        size_mb: disk.size_mb,
+        role: reservation.role.clone(),
+        host: reservation.agent.hostname.clone(),
+        state,
+    });
+    volumes.collect()
+}

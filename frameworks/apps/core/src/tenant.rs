@@ -1,0 +1,24 @@
+//! The tenants among which the scheduler divides its storage, service ports and deployments.
+//!
+//! A tenant is a top-level group. Its name is the only role that its apps can have besides the default role, and it also
+//! covers the records of groups, which have no role. The apps in the root group are one more tenant, `/`.
+
+use mezzo_apps_model::PathId;
+
+use crate::Plan;
+
+pub(crate) fn of_app(app: &PathId) -> PathId {
+    app.top_level_group().unwrap_or_default()
+}
+
+pub(crate) fn of_group(group: &PathId) -> PathId {
+    group.top_level_group().unwrap_or_else(|| group.clone())
+}
+
+/// Returns the root group for a plan that changes the apps of several tenants.
+pub(crate) fn of_plan(plan: &Plan) -> PathId {
+    let mut tenants = plan.apps.keys().map(of_app);
+    let first = tenants.next().or_else(|| plan.groups.keys().next().map(of_group));
+    let first = first.unwrap_or_default();
+    if tenants.all(|tenant| tenant == first) { first } else { PathId::root() }
+}

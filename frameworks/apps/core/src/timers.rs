@@ -1,0 +1,80 @@
+//! Deadlines of the scheduler.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use mezzo_apps_model::PathId;
+use mezzo_types::{AgentId, Now};
+
+use crate::InstanceId;
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Timer {
+    /// The end of the instance's current phase.
+    Instance(InstanceId),
+    /// The stop of a spare whose original has returned.
+    Probation(InstanceId),
+    App(PathId, AppTimer),
+    Shutdown(AgentId, ShutdownStep),
+    /// The next search for tasks that belong to no instance.
+    Reconciliation,
+    /// The next check of the quota limits.
+    Quotas,
+    /// The next measurement of autoscaled apps by the routers.
+    Requests,
+    /// The next measurement of autoscaled apps by the agents.
+    Usage,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum AppTimer {
+    Backoff,
+    ProgressDeadline,
+    Rebalance,
+    Resize,
+    Schedule,
+}
+
+/// A step in the shutdown of a machine.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum ShutdownStep {
+    /// Instances begin to move. The instances that are bound to the agent stop.
+    Start,
+    /// The instances stop for whose replacements no agent has room.
+    StopUnplaced,
+    StopAll,
+}
+
+/// At most one deadline for each timer, in monotonic nanoseconds.
+#[derive(Default)]
+pub(crate) struct Timers {
+    deadlines: BTreeMap<Timer, u64>,
+    queue: BTreeSet<(u64, Timer)>,
+}
+
+impl Timers {
+    /// Replaces the deadline of `timer`. `None` cancels the timer.
+    pub fn set(&mut self, timer: Timer, deadline: Option<u64>) {
+        if let Some((timer, old)) = self.deadlines.remove_entry(&timer) {
+            self.queue.remove(&(old, timer));
+        }
+        if let Some(deadline) = deadline {
+            self.deadlines.insert(timer.clone(), deadline);
+            self.queue.insert((deadline, timer));
+        }
+    }
+
+    pub fn deadline(&self, timer: &Timer) -> Option<u64> {
+        self.deadlines.get(timer).copied()
+    }
+
+    pub fn next_deadline(&self) -> Option<u64> {
+        self.queue.first().map(|(deadline, _)| *deadline)
+    }
+
+    pub fn pop_due(&mut self, now: Now) -> Option<Timer> {
+        self.next_deadline().filter(|deadline| now.reached(*deadline))?;
+        let (_, timer) = self.queue.pop_first()?;
+        self.deadlines.remove(&timer);
+        Some(timer)
+    }
+}

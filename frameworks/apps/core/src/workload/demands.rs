@@ -1,0 +1,168 @@
+//! The offers that a workload waits for, in the terms of the call DEMAND.
+//!
+//! The master rescinds offers and evicts tasks for these demands, so they must follow the checks in `launch`.
+
+use mezzo_apps_model::App;
+use mezzo_proto::v1::scheduler;
+use mezzo_toolkit::{Mismatch, Placement, Rejections, Statement};
+use mezzo_types::FrameworkId;
+
+use super::Workload;
+use super::problems::restart_obstacle;
+use super::target::{Kind, Mark};
+use crate::Instance;
+use crate::context::Context;
+use crate::instance::VolumeState;
+use crate::queue::Need;
+
+impl Workload {
+    /// Returns the demands of the next launches and reservations. `framework` is the id in the labels of reservations.
+    pub fn demands(
+        &self,
+        need: &Need,
+        rejections: &Rejections,
+        framework: &FrameworkId,
+        cx: &Context,
+    ) -> Vec<scheduler::Demand> {
+        let mut demands = Vec::new();
+        if self.wants_any_agent(need, rejections, cx) {
+            demands.extend(self.demands_on_any_agent(&need.app, false, rejections, cx));
+        } else if self.kind() == Kind::PerAgent && self.bans(cx).is_empty() {
+            // The scheduler knows only the agents that it was offered. Another agent may be full, or on offer to an idle
+            // framework.
+            demands.extend(self.demands_on_any_agent(&need.app, true, rejections, cx));
+        }
+        if self.seeks_move() {
+            demands.extend(self.demand_for_move(&need.app));
+        }
+        if need.count > 0 && self.instances.target().is_pinned() {
+            let vacant = self.instances.marked(Mark::Vacant);
+            for instance in vacant.filter_map(|key| self.idle_instance(key)) {
+                let statement = self.relaunch_statement(instance, &need.app, framework, cx);
+                let preempt = cx.config.preempt && !may_lack_volumes(instance, rejections);
+                demands.extend(statement.and_then(|statement| statement.into_message(preempt)));
+            }
+        }
+        for instance in self.misfits() {
+            let Some(extra) = self.instances.target().missing_room(instance) else { continue };
+            let owner = cx.owner(framework, &instance.id);
+            if let Some(statement) = Statement::of_owner(&extra, &owner, &instance.agent.id) {
+                demands.extend(statement.into_message(cx.config.preempt));
+            }
+        }
+        demands
+    }
+
+    /// Asks for the agents to which a rebalancing could move an instance, which may be on offer to an idle framework.
+    fn demand_for_move(&self, app: &App) -> Option<scheduler::Demand> {
+        let placement = self.instances.placement(app);
+        let most = placement.agents().map(|agent| placement.instances_on(agent)).max()?;
+        let mut statement = Statement::new(&app.demand())?;
+        statement.constrain(&Placement::new(app.pattern_constraints()), self.desired());
+        statement.exclude_agents(
+            placement.agents().filter(|agent| placement.instances_on(agent) + 1 >= most),
+        );
+        statement.into_message(false)
+    }
+
+    /// Returns whether an instance that is not bound to an agent waits for an offer.
+    pub(super) fn wants_any_agent(
+        &self,
+        need: &Need,
+        rejections: &Rejections,
+        cx: &Context,
+    ) -> bool {
+        let is_wanted = match self.kind() {
+            Kind::Movable | Kind::Job => need.count > 0,
+            Kind::Resident => need.count > 0 && self.needs_new_volumes(),
+            Kind::PerAgent => self.desired() == 0 || self.knows_full_agent(rejections),
+        };
+        is_wanted && self.bans(cx).is_empty()
+    }
+
+    /// Returns whether an agent has no instance only because its offer was too small.
+    fn knows_full_agent(&self, rejections: &Rejections) -> bool {
+        rejections.iter().any(|(agent, rejection)| {
+            self.instances.occupancy().instances_on(agent) == 0
+                && rejection.mismatches.iter().any(|mismatch| {
+                    matches!(
+                        mismatch,
+                        Mismatch::Scalar { .. } | Mismatch::Ports { .. } | Mismatch::Port(_)
+                    )
+                })
+        })
+    }
+
+    /// Returns no demand if `only_if_exact` is set and the demand would also describe agents that the app refuses.
+    fn demands_on_any_agent(
+        &self,
+        app: &App,
+        only_if_exact: bool,
+        rejections: &Rejections,
+        cx: &Context,
+    ) -> Vec<scheduler::Demand> {
+        let Some(mut statement) = Statement::new(&app.demand()) else { return Vec::new() };
+        let desired = self.capacity().desired;
+        statement.constrain(self.instances.placement(app), desired);
+        if self.instances.target().matches(app) {
+            statement.constrain(self.instances.occupancy(), desired);
+        }
+        statement.constrain(&Placement::new(app.pattern_constraints()), desired);
+        if self.kind() == Kind::PerAgent {
+            statement.exclude_agents(self.instances.occupancy().agents());
+        }
+        statement.exclude_agents(cx.conditions.excluded_agents(&app.task_network()));
+        statement.exclude_agents(rejections.agents_without_driver());
+        statement.avoid_maintenance(cx.config.maintenance_lead);
+        if !app.may_leave_region() {
+            statement.stay_in_region();
+        }
+        if only_if_exact && !statement.has_exact_agents() {
+            return Vec::new();
+        }
+
+        // A suspicion may be wrong, so a spare is not worth an eviction.
+        let (_, launches) = self.capacity().launches(&self.instances);
+        let only_spares = (1..=self.instances.count(Mark::NeedsSpare)).contains(&launches);
+        // Only offers show the volume drivers, so the master could evict tasks on an agent that lacks them.
+        let preempt = cx.config.preempt && !only_spares && app.plugin_volumes().is_empty();
+
+        // An agent on which starts fail is still worth a try, but not an eviction.
+        let mut demands = Vec::new();
+        let avoided = self.failed_starts.avoided(cx.now);
+        if preempt && !avoided.is_empty() {
+            demands.extend(statement.clone().into_message(false));
+            statement.exclude_agents(avoided);
+        }
+        demands.extend(statement.into_message(preempt));
+        demands
+    }
+
+    fn relaunch_statement(
+        &self,
+        instance: &Instance,
+        app: &App,
+        framework: &FrameworkId,
+        cx: &Context,
+    ) -> Option<Statement> {
+        if restart_obstacle(&self.instances, instance, cx).is_some() {
+            return None;
+        }
+        if !instance.is_resident() {
+            let mut statement = Statement::new(&app.demand())?;
+            statement.require_agent(&instance.agent.id);
+            return Some(statement);
+        }
+        let smaller = self.smaller_version(instance, app);
+        let demand = smaller.as_deref().unwrap_or(app).demand();
+        Statement::of_owner(&demand, &cx.owner(framework, &instance.id), &instance.agent.id)
+    }
+}
+
+/// Returns whether an instance's volumes may be missing from its agent, which no eviction can change.
+fn may_lack_volumes(instance: &Instance, rejections: &Rejections) -> bool {
+    let was_not_offered = rejections.iter().any(|(agent, rejection)| {
+        *agent == instance.agent.id && rejection.mismatches == [Mismatch::Reservation]
+    });
+    instance.is_resident() && (was_not_offered || instance.volume_state == VolumeState::Requested)
+}

@@ -1,0 +1,43 @@
+//! Apps with external volumes. Two rules keep a volume from getting a second writer:
+//!
+//! 1. Each launch checks the [`Writers`](crate::writers::Writers) of all apps.
+//! 2. A sole writer is never given up. Its instance stays until the master reports the end of its task.
+
+use mezzo_apps_model::App;
+use mezzo_toolkit::Mismatch;
+
+use super::Workload;
+use crate::context::Context;
+use crate::offer::Offer;
+use crate::writers::Writer;
+
+/// Returns the reason why its external volumes keep `app` from starting on an offer.
+pub(super) fn check_external_volumes(app: &App, offer: &Offer, cx: &Context) -> Option<Mismatch> {
+    if cx.writers.conflict(app).is_some() {
+        return Some(Mismatch::Policy("another task writes to an external volume"));
+    }
+    if cx.holds.awaits_agents(cx.time()) && app.is_sole_writer() {
+        return Some(Mismatch::Policy(
+            "external volumes wait for the agents to return after the restore",
+        ));
+    }
+    app.plugin_volumes().iter().find_map(|volume| offer.check_volume_driver(&volume.driver))
+}
+
+impl Workload {
+    /// Returns the writer for whose end the next launch waits.
+    pub fn awaited_writer(&self) -> Option<&Writer> {
+        self.awaited_writer.as_ref()
+    }
+
+    pub(super) fn find_awaited_writer(&self, cx: &Context) -> Option<Writer> {
+        let (app, count) = self.next_launches();
+        if count == 0 { None } else { cx.writers.conflict(app) }
+    }
+
+    /// Returns whether the app's own instances are all that keeps their replacement from starting.
+    pub(super) fn must_stop_first(&self, cx: &Context) -> bool {
+        let (app, _) = self.next_launches();
+        cx.writers.conflict(app).is_some_and(|writer| writer.instance.app == *self.id())
+    }
+}

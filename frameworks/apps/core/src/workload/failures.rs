@@ -1,0 +1,134 @@
+//! Failed tasks of an app: the launch delay, and giving up.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use mezzo_apps_model::{App, Timestamp};
+use mezzo_proto::v1::TaskState;
+use mezzo_toolkit::{Backoff, BackoffPolicy};
+use mezzo_types::Now;
+use serde::{Deserialize, Serialize};
+
+use crate::instance::state_name;
+use crate::{Health, Instance, Task};
+
+/// Upper bound on `restart.attempts`, because the time of each failure is stored.
+const ATTEMPTS_MAX: u32 = 1000;
+/// Run time after which a task's failure is a new event, and not a failed start.
+const START_TIME: Duration = Duration::from_secs(60);
+
+/// A task that ended although it should have continued or succeeded; Marathon's `lastTaskFailure`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Failure {
+    pub task_id: String,
+    pub agent_id: String,
+    pub host: String,
+    #[serde(with = "state_name")]
+    pub state: TaskState,
+    pub message: String,
+    pub time: Timestamp,
+    /// Version of the app with which the task was launched.
+    pub version: Timestamp,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Failures {
+    last: Option<Failure>,
+    /// Number of failures since the last reset.
+    count: u32,
+    /// Number of those failures in which the task ran, but never passed its health checks.
+    #[serde(default)]
+    never_healthy: u32,
+    /// Times of the failures that count toward `restart.attempts`.
+    recent: VecDeque<Timestamp>,
+    gave_up: bool,
+    #[serde(skip)]
+    backoff: Backoff,
+    /// Time of the last failure that increased the delay.
+    #[serde(skip)]
+    delayed_at: Option<Timestamp>,
+}
+
+impl Failures {
+    pub fn last(&self) -> Option<&Failure> {
+        self.last.as_ref()
+    }
+
+    pub fn count(&self) -> u32 {
+        self.count
+    }
+
+    pub fn never_healthy(&self) -> u32 {
+        self.never_healthy
+    }
+
+    pub fn gave_up(&self) -> bool {
+        self.gave_up
+    }
+
+    pub fn delay(&self, now: Now) -> Duration {
+        self.backoff.remaining(now)
+    }
+
+    pub fn reset(&mut self) {
+        *self = Failures { last: self.last.take(), ..Failures::default() };
+    }
+
+    pub fn reset_delay(&mut self) {
+        self.backoff.reset();
+    }
+
+    pub fn set_last(&mut self, instance: &Instance, message: String, time: Timestamp) {
+        self.last = Some(Failure {
+            task_id: instance.task_id().to_string(),
+            agent_id: instance.agent.id.to_string(),
+            host: instance.agent.hostname.clone(),
+            state: instance.task.state,
+            message,
+            time,
+            version: instance.app.version,
+        });
+    }
+
+    /// Delays the next launches. The tasks that existed at the last increase probably share its cause, so only the failure
+    /// of a retry increases the delay again.
+    pub fn increase_delay(&mut self, app: &App, task: &Task, now: Now) {
+        let time = Timestamp::from(now);
+        // The upper bound keeps the delay working if the clock is set back.
+        if self.delayed_at.is_some_and(|last| task.staged_at < last && last <= time) {
+            return;
+        }
+        if !is_failed_start(task, time) {
+            self.backoff.reset();
+        }
+        self.delayed_at = Some(time);
+        let policy = BackoffPolicy {
+            initial: Duration::from_secs(app.backoff_seconds.into()),
+            factor: app.backoff_factor,
+            max: Duration::from_secs(app.max_launch_delay_seconds.into()),
+        };
+        self.backoff.fail(now, &policy);
+    }
+
+    /// Counts a failure that the app itself has caused.
+    pub fn blame(&mut self, app: &App, health: &Health, time: Timestamp) {
+        if health.healthy == Some(false) && health.first_success.is_none() {
+            self.never_healthy = self.never_healthy.saturating_add(1);
+        }
+        self.count = self.count.saturating_add(1);
+        if self.gave_up {
+            return;
+        }
+        let Some(policy) = app.mezzo.restart else { return };
+        self.recent
+            .retain(|failed| policy.within.is_none_or(|within| time.since(*failed) < within.0));
+        self.recent.push_back(time);
+        self.gave_up = self.recent.len() > policy.attempts.min(ATTEMPTS_MAX) as usize;
+    }
+}
+
+/// Returns whether a task that ended at `time` never worked, or worked only briefly.
+pub(super) fn is_failed_start(task: &Task, time: Timestamp) -> bool {
+    let never_healthy = task.health.healthy == Some(false) && task.health.first_success.is_none();
+    never_healthy || task.started_at.is_none_or(|started| time.since(started) < START_TIME)
+}

@@ -1,0 +1,336 @@
+//! The life cycle of instances. Every change passes through this module, which stores it, publishes it, and sets the
+//! timer of the instance's phase.
+
+use std::ops::Deref;
+use std::time::Duration;
+
+use mezzo_apps_model::UnreachableStrategy;
+use mezzo_proto::v1::task_status::Reason;
+use mezzo_proto::v1::{TaskState, TaskStatus};
+use mezzo_types::is_terminal;
+
+use super::slots::{SlotKey, Slots};
+use super::target::{Kind, Target};
+use crate::context::Context;
+use crate::instance::{Phase, VolumeState, message_of};
+use crate::kept::Kept;
+use crate::timers::Timer;
+use crate::{Event, Goal, Instance, InstanceId, calls};
+
+/// Interval at which the master is asked about a task that does not run yet, in case its ACCEPT was lost.
+const LAUNCH_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// Time to wait for volumes that may never have been created; Marathon's `--task_reservation_timeout`.
+const RESERVATION_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The instances of one app. They can be read as [`Slots`].
+pub(super) struct Instances {
+    slots: Slots,
+    /// Time from ready to available.
+    min_healthy_time: Duration,
+}
+
+impl Deref for Instances {
+    type Target = Slots;
+
+    fn deref(&self) -> &Slots {
+        &self.slots
+    }
+}
+
+impl Instances {
+    pub fn new(target: Target) -> Instances {
+        Instances { slots: Slots::new(target, []), min_healthy_time: Duration::ZERO }
+    }
+
+    pub fn set_target(&mut self, target: Target, min_healthy_time: Duration) {
+        self.slots.set_target(target);
+        self.min_healthy_time = min_healthy_time;
+    }
+
+    pub fn free_slot(&mut self) -> SlotKey {
+        self.slots.free_slot()
+    }
+
+    pub fn ids(&self, matches: impl Fn(&Instance) -> bool) -> Vec<InstanceId> {
+        self.iter()
+            .filter(|instance| matches(instance))
+            .map(|instance| instance.id.clone())
+            .collect()
+    }
+
+    pub fn restore(&mut self, instance: Instance, cx: &mut Context) {
+        cx.agents.add(&instance);
+        if !instance.is_idle() {
+            cx.writers.add(&instance);
+        }
+        if instance.is_unreachable() {
+            cx.returns.agent_lost(&instance.agent.id);
+        }
+        self.slots.insert(instance);
+    }
+
+    /// Adds an instance, or replaces the instance with the same id.
+    pub fn launch(&mut self, instance: Instance, cx: &mut Context) {
+        self.forget(&instance.id, cx);
+        self.set_timer(&instance, cx);
+        cx.emit(Event::InstanceChanged(instance.clone()));
+        let key = instance.slot();
+        self.restore(instance, cx);
+        self.review_slot(key, cx);
+    }
+
+    /// Changes an instance, and returns the result.
+    pub fn edit(
+        &mut self,
+        id: &InstanceId,
+        cx: &mut Context,
+        change: impl FnOnce(&mut Instance),
+    ) -> Option<&Instance> {
+        let old = self.get(id)?;
+        let mut new = old.clone();
+        change(&mut new);
+        new.task.available &= new.is_routed();
+        // TASK_STARTING is not worth a write, which would delay its acknowledgement and thus TASK_RUNNING.
+        let is_staging = (old.phase(), new.phase()) == (Phase::Staging, Phase::Staging)
+            && old.task.live_containers().count() == new.task.live_containers().count();
+        let settings = |instance: &Instance| {
+            let Instance { goal, app, has_surplus, is_spare, precedence, .. } = instance;
+            (*goal, app.version, *has_surplus, *is_spare, *precedence)
+        };
+        if settings(old) != settings(&new) || (old.task != new.task && !is_staging) {
+            cx.changed_instances.insert(id.clone());
+        }
+        let endpoint = |instance: &Instance| {
+            (
+                instance.is_routed(),
+                instance.is_suspect(),
+                instance.is_idle(),
+                instance.task.stopping,
+                instance.task.health.healthy,
+                // Peers find an instance before it is ready, and a pod through one of its live containers.
+                instance.app.joins_cluster() && instance.task.started_at.is_some(),
+                instance.task.live_containers().count(),
+            )
+        };
+        if is_terminal(new.task.state) && !old.is_idle() {
+            cx.ended_endpoints.insert(id.app.clone());
+        } else if endpoint(old) != endpoint(&new) {
+            cx.changed_endpoints.insert(id.app.clone());
+        }
+        let timed =
+            |instance: &Instance| (instance.phase(), instance.confirmed, instance.is_suspect());
+        if timed(old) != timed(&new) {
+            self.set_timer(&new, cx);
+        }
+        if new.is_unreachable() && !old.is_unreachable() {
+            cx.returns.agent_lost(&new.agent.id);
+        }
+        if new.is_idle() && !old.is_idle() {
+            cx.writers.remove(old);
+        }
+        if old.condition() != new.condition() {
+            cx.emit(Event::InstanceChanged(new.clone()));
+        }
+        let key = new.slot();
+        self.slots.insert(new);
+        self.review_slot(key, cx);
+        self.get(id)
+    }
+
+    /// Updates the instances that depend on the other instances of their slot.
+    fn review_slot(&mut self, key: SlotKey, cx: &mut Context) {
+        for retained in self.slot(key).iter().filter(|instance| instance.is_retained()) {
+            self.set_timer(retained, cx);
+        }
+        self.review_spares(key, cx);
+    }
+
+    /// Applies a status of the instance's live task. Returns the instance if the task has ended.
+    pub fn update(
+        &mut self,
+        id: &InstanceId,
+        status: &TaskStatus,
+        cx: &mut Context,
+    ) -> Option<Instance> {
+        let old = self.get(id)?.task.clone();
+        let time = cx.time();
+        let condition = cx.conditions.get(&self.get(id)?.agent.id);
+        let instance = self.edit(id, cx, |instance| {
+            instance.apply(status, time);
+            instance.volume_state =
+                instance.volume_state.max(VolumeState::implied_by(status.state()));
+            instance.confirmed = true;
+            instance.set_suspicion(condition.suspicion);
+        })?;
+        let health = &instance.task.health;
+        if instance.task.state != old.state {
+            cx.emit(Event::StatusUpdate {
+                instance: instance.clone(),
+                message: message_of(status),
+            });
+        }
+        if health.consecutive_failures > old.health.consecutive_failures {
+            cx.emit(Event::HealthCheckFailed(instance.clone()));
+        }
+        if health.healthy != old.health.healthy {
+            cx.emit(Event::HealthChanged(instance.clone()));
+        }
+        if instance.task.stopping && instance.may_be_given_up() {
+            return self.expunge(id, cx);
+        }
+        // The agent ends the rest of a pod by itself, unless only the master has given up on the container.
+        if instance.task.has_lost_container() && !cx.holds.contains(&id.app) {
+            let running = instance
+                .task
+                .live_containers()
+                .filter(|live| live.task.state == TaskState::TaskRunning);
+            for container in running {
+                cx.kills.request(instance.container_id(container));
+            }
+        }
+        if !instance.is_idle() {
+            return None;
+        }
+        let ended = instance.clone();
+        let is_agent_leaving = status.reason() == Reason::AgentDraining || condition.shutting_down;
+        self.dispose(&ended, is_agent_leaving || is_agent_lost(status.state()), cx);
+        Some(ended)
+    }
+
+    /// Takes an instance out of routing, and kills its task after the drain time. A goal is never made weaker.
+    pub fn stop(&mut self, id: &InstanceId, goal: Goal, cx: &mut Context) {
+        let stopped = self.edit(id, cx, |instance| {
+            let has_nothing_to_keep = goal != Goal::Running && !instance.is_resident();
+            instance.goal =
+                if has_nothing_to_keep { Goal::Decommissioned } else { goal.max(instance.goal) };
+            instance.task.stopping = true;
+        });
+        match stopped.cloned() {
+            Some(instance) if instance.is_idle() => self.dispose(&instance, false, cx),
+            Some(instance) if instance.may_be_given_up() => _ = self.expunge(id, cx),
+            _ => {}
+        }
+    }
+
+    /// Stops waiting for an unreachable task. If the task returns, it is killed like any unknown task.
+    pub fn expunge(&mut self, id: &InstanceId, cx: &mut Context) -> Option<Instance> {
+        let expunged = self.edit(id, cx, |instance| {
+            instance.task.state = TaskState::TaskUnknown;
+            instance.task.inactive = false;
+            instance.confirmed = true;
+        });
+        let expunged = expunged?.clone();
+        self.dispose(&expunged, true, cx);
+        Some(expunged)
+    }
+
+    /// Keeps an instance without a task for its next launch, or removes it.
+    pub fn dispose(&mut self, instance: &Instance, is_agent_lost: bool, cx: &mut Context) {
+        if let Some(inverse_offer) = cx.agents.task_ended(instance) {
+            cx.call(calls::decline_inverse_offer(&inverse_offer));
+        }
+        if is_agent_lost {
+            cx.holds.abandon(&instance.id, instance.task.incarnation, &mut cx.store);
+        }
+        let mut slot = self.slot(instance.slot()).iter();
+        let is_replaced = slot.any(|other| other.id != instance.id && other.goal == Goal::Running);
+        // These states prove that the task never ran, so its volumes are empty or missing.
+        let is_unused = instance.volume_state == VolumeState::Requested
+            && matches!(instance.task.state, TaskState::TaskDropped | TaskState::TaskError);
+        let is_decommissioned = instance.goal == Goal::Decommissioned;
+        if instance.is_resident() {
+            if is_decommissioned || is_unused {
+                cx.releases.request(Kept::of(instance), &mut cx.store, &mut cx.roles);
+                self.forget(&instance.id, cx);
+            } else if instance.goal == Goal::Kept {
+                cx.kept.keep(Kept::of(instance), &mut cx.store);
+                self.forget(&instance.id, cx);
+            }
+        } else if is_decommissioned
+            || is_replaced
+            || (is_agent_lost && self.target().kind == Kind::PerAgent)
+        {
+            self.forget(&instance.id, cx);
+        }
+    }
+
+    /// Removes an instance, and leaves its volumes alone.
+    pub fn forget(&mut self, id: &InstanceId, cx: &mut Context) {
+        cx.changed_instances.insert(id.clone());
+        if let Some(instance) = self.slots.remove(id) {
+            cx.agents.remove(&instance);
+            cx.writers.remove(&instance);
+            cx.set_timer(Timer::Instance(id.clone()), None);
+            cx.set_timer(Timer::Probation(id.clone()), None);
+        }
+    }
+
+    /// Distrusts the state of all tasks after a change of the subscription, and asks the master about them.
+    pub fn reconcile(&mut self, cx: &mut Context) {
+        let is_per_agent = self.target().kind == Kind::PerAgent;
+        for id in self.ids(|_| true) {
+            let is_subscribed = cx.is_subscribed();
+            let instance = self
+                .edit(&id, cx, |instance| instance.confirmed = is_subscribed && instance.is_idle());
+            // The answer for an ended task shows whether its agent still exists.
+            if let Some(instance) =
+                instance.filter(|instance| is_subscribed && (!instance.is_idle() || is_per_agent))
+            {
+                ask_master(instance, cx);
+            }
+        }
+    }
+
+    /// Starts the timer of the instance's phase.
+    pub fn set_timer(&self, instance: &Instance, cx: &mut Context) {
+        let task = &instance.task;
+        let unreachable =
+            task.unreachable_since.map_or(Duration::ZERO, |since| cx.time().since(since));
+        let after = |seconds| Some(Duration::from_secs(seconds).saturating_sub(unreachable));
+        let delay = match (instance.phase(), instance.app.unreachable_strategy) {
+            _ if !instance.confirmed => None,
+            (Phase::Idle, _)
+                if instance.is_resident() && instance.volume_state == VolumeState::Requested =>
+            {
+                Some(RESERVATION_TIMEOUT)
+            }
+            (Phase::Unreachable, _) if !instance.may_be_given_up() => None,
+            (Phase::Unreachable, strategy) if strategy == UnreachableStrategy::default() => {
+                Some(cx.returns.remaining_wait(cx.now))
+            }
+            (Phase::Unreachable, UnreachableStrategy::Enabled { inactive_after_seconds, .. }) => {
+                after(inactive_after_seconds)
+            }
+            (Phase::Inactive, _) if instance.is_retained() => {
+                self.retention(instance).map(|limit| limit.saturating_sub(unreachable))
+            }
+            (Phase::Inactive, UnreachableStrategy::Enabled { expunge_after_seconds, .. }) => {
+                after(expunge_after_seconds)
+            }
+            // Unanswered kills would hold up the kills on other agents.
+            (Phase::Stopping, _) if instance.is_suspect() => None,
+            (Phase::Stopping, _) if task.started_at.is_none() => Some(Duration::ZERO),
+            // Routes can be added and removed without a restart.
+            (Phase::Stopping, _) => {
+                Some(instance.app.drain_time().max(self.target().app.drain_time()))
+            }
+            (Phase::Staging, _) => Some(LAUNCH_CHECK_INTERVAL),
+            (Phase::Ready, _) => Some(self.min_healthy_time),
+            _ => None,
+        };
+        cx.set_timer(Timer::Instance(instance.id.clone()), delay);
+    }
+}
+
+/// Starts the reconciliation of an instance's tasks.
+pub(super) fn ask_master(instance: &Instance, cx: &mut Context) {
+    for task in instance.task_ids() {
+        cx.reconciliation.insert(cx.now, (task, instance.agent.id.clone()));
+    }
+}
+
+/// Returns whether the state says that the task's agent is no longer part of the cluster.
+pub(super) fn is_agent_lost(state: TaskState) -> bool {
+    use TaskState::{TaskGoneByOperator, TaskLost, TaskUnknown, TaskUnreachable};
+    matches!(state, TaskLost | TaskUnknown | TaskUnreachable | TaskGoneByOperator)
+}

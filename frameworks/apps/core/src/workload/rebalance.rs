@@ -1,0 +1,278 @@
+//! Spreads an app's instances again, one move at a time.
+//!
+//! A move begins only with an offer that fits, and then follows the rules of a drain. Each move goes from the most
+//! crowded agent to the least crowded agent, and only if that makes the distribution more even.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use mezzo_apps_model::api;
+use mezzo_types::AgentId;
+use serde::{Deserialize, Serialize};
+
+use super::launch::Attempt;
+use super::target::{Kind, Mark, active, is_active};
+use super::{Workload, counted};
+use crate::context::Context;
+use crate::offer::Offer;
+use crate::timers::AppTimer;
+use crate::{Immovable, Instance, InstanceId};
+
+/// Time without a useful offer after which the rebalancing ends. The master offers free resources within milliseconds.
+const OFFER_WAIT: Duration = Duration::from_secs(3);
+/// Time for a move of an app that has no `progressDeadline`.
+const DEFAULT_DEADLINE: Duration = Duration::from_secs(600);
+
+/// The running or the last rebalancing.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Rebalance {
+    moved: u32,
+    current: Option<Move>,
+    has_ended: bool,
+    /// The reason why the instances are less evenly spread than they could be.
+    problem: Option<String>,
+    /// The duration with which the timer was started.
+    #[serde(skip)]
+    timeout: Option<Duration>,
+    #[serde(skip)]
+    has_seen_offers: bool,
+}
+
+/// The task that is leaving its agent.
+#[derive(Clone, Serialize, Deserialize)]
+struct Move {
+    instance: InstanceId,
+    incarnation: u64,
+    index: u32,
+    agent: String,
+    /// False if the upgrade strategy has no room for the replacement until the task has ended.
+    starts_first: bool,
+}
+
+impl Workload {
+    /// Starts to rebalance, unless that is already happening.
+    pub fn rebalance(&mut self, cx: &mut Context) -> Result<(), Immovable> {
+        match self.kind() {
+            _ if self.rebalancing().is_some() => return Ok(()),
+            Kind::Job => return Err(Immovable::Job),
+            Kind::PerAgent => return Err(Immovable::PerAgent),
+            Kind::Resident => return Err(Immovable::Volumes),
+            Kind::Movable if self.app().writes_outside_sandbox() => return Err(Immovable::Volumes),
+            Kind::Movable if self.is_frozen(cx) || self.gave_up() || !self.is_settled() => {
+                return Err(Immovable::Unsettled);
+            }
+            Kind::Movable => {}
+        }
+        self.record.rebalance = Some(Rebalance::default());
+        self.save(cx);
+        Ok(())
+    }
+
+    fn rebalancing(&self) -> Option<&Rebalance> {
+        self.record.rebalance.as_ref().filter(|rebalance| !rebalance.has_ended)
+    }
+
+    fn current_move(&self) -> Option<&Move> {
+        self.rebalancing()?.current.as_ref()
+    }
+
+    fn moving_instance(&self) -> Option<&Instance> {
+        let current = self.current_move()?;
+        let instance = self.instances.get(&current.instance)?;
+        (instance.task.incarnation == current.incarnation && is_active(instance))
+            .then_some(instance)
+    }
+
+    fn is_settled(&self) -> bool {
+        self.capacity().is_reached(&self.instances) && self.is_between_moves()
+    }
+
+    /// Returns whether the next move only waits for an offer.
+    pub(super) fn seeks_move(&self) -> bool {
+        self.rebalancing().is_some() && self.current_move().is_none() && self.is_settled()
+    }
+
+    /// Returns whether an instance has stopped on `agent` in order to move. Its room there is often offered first.
+    pub(super) fn is_vacating(&self, agent: &AgentId) -> bool {
+        self.current_move().is_some_and(|current| {
+            current.agent == agent.as_str()
+                && self.instances.has((None, current.index), Mark::Vacant)
+        })
+    }
+
+    /// Begins the best move that `offers` allow.
+    pub(super) fn start_move(
+        &mut self,
+        attempt: &mut Attempt,
+        offers: &mut [Offer],
+        cx: &mut Context,
+    ) {
+        if let Some(rebalance) = &mut self.record.rebalance {
+            rebalance.has_seen_offers = true;
+        }
+        let mut usable = Vec::new();
+        let mut full = Vec::new();
+        for (index, offer) in offers.iter().enumerate() {
+            if self.accepts_move(attempt, offer, cx) {
+                let list = if offer.fits(&attempt.demand) { &mut usable } else { &mut full };
+                list.push(index);
+            }
+        }
+        let Some((source, index)) = self.best_move(offers, &usable) else {
+            if let Some((_, index)) = self.best_move(offers, &full)
+                && let Some(rebalance) = &mut self.record.rebalance
+            {
+                let host = &offers[index].agent().hostname;
+                let problem =
+                    format!("{host} or the role's quota has no room for another instance");
+                rebalance.problem = Some(problem);
+            }
+            return;
+        };
+        let mut next = Move {
+            instance: source.id.clone(),
+            incarnation: source.task.incarnation,
+            index: source.index,
+            agent: source.agent.id.to_string(),
+            starts_first: false,
+        };
+        self.evacuate(&next.instance, cx);
+        let (_, launches) = self.next_launches();
+        next.starts_first = launches > 0;
+        if next.starts_first && self.launch_one(attempt, &mut offers[index], cx).is_err() {
+            return self.cancel_evacuation(&next.instance, cx);
+        }
+        if let Some(rebalance) = &mut self.record.rebalance {
+            rebalance.current = Some(next);
+            rebalance.problem = None;
+            rebalance.timeout = None;
+        }
+        self.save(cx);
+    }
+
+    /// Returns the instance to move, and the position of its offer, which is one of `candidates`.
+    fn best_move(&self, offers: &[Offer], candidates: &[usize]) -> Option<(&Instance, usize)> {
+        let mut placement = self.instances.placement(self.app()).clone();
+        let ready = self.instances().filter(|instance| instance.is_ready());
+        let by_agent = BTreeMap::from_iter(ready.map(|instance| (&instance.agent.id, instance)));
+        let mut sources = Vec::from_iter(by_agent.into_values());
+        sources.sort_by_key(|source| Reverse(placement.crowding(&source.agent)));
+        let desired = self.desired();
+        for source in sources {
+            placement.remove(&source.agent);
+            let left_behind = placement.crowding(&source.agent);
+            let best = (candidates.iter())
+                .map(|index| (placement.crowding(offers[*index].agent()), *index))
+                .filter(|(crowding, _)| *crowding < left_behind)
+                .filter(|(_, index)| placement.check(offers[*index].agent(), desired).is_empty())
+                .min_by_key(|(crowding, index)| (*crowding, Reverse(offers[*index].room())));
+            if let Some((_, index)) = best {
+                return Some((source, index));
+            }
+            placement.add(&source.agent);
+        }
+        None
+    }
+
+    /// Follows the current move, and limits the time of each wait.
+    pub(super) fn advance_rebalance(&mut self, cx: &mut Context) {
+        // The mark of a drain is not stored, and the end of a real drain removes it.
+        if let Some(unmarked) = self.moving_instance().filter(|instance| !instance.evacuating) {
+            let id = unmarked.id.clone();
+            self.evacuate(&id, cx);
+        }
+        let mut waits_for_offer = false;
+        if let Some(current) = self.current_move() {
+            let key = (None, current.index);
+            let is_vacant = self.instances.has(key, Mark::Vacant);
+            let has_failed = match current.starts_first {
+                true => is_vacant || self.instances.has(key, Mark::Leaving),
+                false => is_vacant && !self.delay(cx.now).is_zero(),
+            };
+            if has_failed {
+                return self.end_rebalance(Some("a new instance has failed"), cx);
+            }
+            waits_for_offer = is_vacant && self.need(cx.now).is_some();
+            let has_arrived = active(self.instances.slot(key)).next().is_some();
+            if self.is_settled()
+                && let Some(rebalance) = &mut self.record.rebalance
+            {
+                rebalance.current = None;
+                rebalance.timeout = None;
+                rebalance.moved += u32::from(has_arrived);
+                self.save(cx);
+            }
+        }
+        let Some(moved) = self.rebalancing().map(|rebalance| rebalance.moved) else { return };
+        // Even the worst distribution lets one instance stay. Further moves would only follow agents that come and go.
+        if self.seeks_move() && moved + 1 >= self.desired() {
+            return self.end_rebalance(None, cx);
+        }
+        let timeout = match self.app().mezzo.progress_deadline {
+            _ if waits_for_offer || self.seeks_move() => OFFER_WAIT,
+            Some(deadline) => deadline.0,
+            None => DEFAULT_DEADLINE,
+        };
+        if let Some(rebalance) = &mut self.record.rebalance
+            && rebalance.timeout.replace(timeout) != Some(timeout)
+        {
+            self.set_timer(AppTimer::Rebalance, Some(timeout), cx);
+        }
+    }
+
+    pub(super) fn handle_rebalance_timeout(&mut self, cx: &mut Context) {
+        let problem = match self.rebalancing() {
+            _ if !self.seeks_move() => Some("an instance did not become ready in time"),
+            Some(Rebalance { has_seen_offers: false, .. }) => {
+                Some("no agent has made an offer; the cluster or the role's quota may be full")
+            }
+            _ => None,
+        };
+        self.end_rebalance(problem, cx);
+    }
+
+    /// Ends a running rebalancing. An instance that has not begun to stop stays, and its replacement stops instead.
+    pub(super) fn end_rebalance(&mut self, problem: Option<&str>, cx: &mut Context) {
+        if let Some(Instance { id, agent, .. }) = self.moving_instance()
+            && !cx.is_evacuating(&agent.id)
+        {
+            let id = id.clone();
+            self.cancel_evacuation(&id, cx);
+        }
+        let running = self.record.rebalance.as_mut().filter(|rebalance| !rebalance.has_ended);
+        let Some(rebalance) = running else { return };
+        rebalance.has_ended = true;
+        if let Some(problem) = problem {
+            rebalance.problem = Some(problem.to_owned());
+        }
+        if rebalance.current.take().is_some() {
+            cx.roles.revive(&self.app().role);
+        }
+        self.set_timer(AppTimer::Rebalance, None, cx);
+        self.save(cx);
+    }
+
+    pub fn rebalance_status(&self) -> Option<api::Rebalance> {
+        let Rebalance { moved, current, has_ended, problem, .. } =
+            self.record.rebalance.as_ref()?;
+        let placement = self.instances.placement(self.app());
+        let summary = match current {
+            Some(current) => format!("moving instance {}", current.index),
+            None if !has_ended => "looking for a less crowded agent".to_owned(),
+            None if self.desired() == 0 => "the app has no instance to move".to_owned(),
+            None => format!(
+                "moved {}; the app runs on {}, with at most {} on each",
+                counted(*moved, "instance"),
+                counted(placement.agents().count() as u32, "agent"),
+                placement.agents().map(|agent| placement.instances_on(agent)).max().unwrap_or(0),
+            ),
+        };
+        Some(api::Rebalance {
+            active: !has_ended,
+            moved: *moved,
+            summary,
+            problem: problem.clone(),
+        })
+    }
+}

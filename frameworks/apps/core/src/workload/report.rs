@@ -1,0 +1,296 @@
+//! The state of a workload, as values and as sentences.
+
+use std::time::Duration;
+
+use mezzo_apps_model::Timestamp;
+use mezzo_apps_model::api::{self, DeploymentState, InstanceState};
+use mezzo_proto::v1::TaskState;
+use mezzo_toolkit::Rejections;
+use mezzo_types::Now;
+
+use super::launch::is_waiting;
+use super::target::{Kind, Mark};
+use super::{Failure, Pause, Workload};
+use crate::context::Context;
+use crate::instance::Phase;
+use crate::{Instance, InstanceId, Violation};
+
+impl Workload {
+    pub fn instance(&self, id: &InstanceId) -> Option<&Instance> {
+        self.instances.get(id)
+    }
+
+    /// Returns all instances by index, including the instances without a task.
+    pub fn instances(&self) -> impl Iterator<Item = &Instance> {
+        self.instances.iter()
+    }
+
+    /// Returns the versions of the app that the workload's records refer to.
+    pub fn versions(&self) -> impl Iterator<Item = Timestamp> {
+        let launched = self.instances().map(|instance| &instance.app);
+        let loaded = launched.chain([self.app()]).chain(&self.stable);
+        loaded.map(|app| app.version).chain(self.record.earlier.iter().copied())
+    }
+
+    pub fn runs(&self) -> &[api::Run] {
+        self.record.runs.all()
+    }
+
+    pub fn next_run(&self) -> Option<Timestamp> {
+        self.record.runs.due()
+    }
+
+    pub fn last_failure(&self) -> Option<&Failure> {
+        self.record.failures.last()
+    }
+
+    /// Returns the number of instances whose tasks the master has yet to report.
+    pub fn unconfirmed(&self) -> u32 {
+        self.instances().filter(|instance| !instance.confirmed).count() as u32
+    }
+
+    pub fn gave_up(&self) -> bool {
+        self.record.failures.gave_up()
+    }
+
+    /// Returns the remaining launch delay.
+    pub fn delay(&self, now: Now) -> Duration {
+        self.record.failures.delay(now)
+    }
+
+    /// Returns the number of instances that should run.
+    pub fn desired(&self) -> u32 {
+        match &self.app().mezzo.job {
+            Some(job) => self
+                .record
+                .runs
+                .missing_slots(job)
+                .saturating_add(self.instances.count(Mark::Member)),
+            None => self.capacity().desired,
+        }
+    }
+
+    /// Returns the number of instances that users expect. An app with one instance per agent still misses its lost agents.
+    pub fn expected(&self) -> u32 {
+        let lost = if self.kind() == Kind::PerAgent { self.instances.count(Mark::Lost) } else { 0 };
+        self.desired() + lost
+    }
+
+    /// Returns the state of the app's deployment, and its reason, if the deployment waits for a user.
+    pub fn paused_state(&self) -> Option<(DeploymentState, Option<String>)> {
+        match &self.record.pause {
+            Some(Pause::Failure(reason)) => Some((DeploymentState::Paused, Some(reason.clone()))),
+            _ if self.awaits_promotion() => Some((DeploymentState::AwaitingPromotion, None)),
+            _ => None,
+        }
+    }
+
+    /// Describes the limit that fails the app's deployment.
+    pub(super) fn exceeded_limit(&self) -> Option<String> {
+        let settings = &self.app().mezzo;
+        let failures = self.record.failures.count();
+        if matches!(self.record.pause, Some(Pause::Failure(_))) {
+            return None;
+        }
+        if settings.job.is_some() {
+            return self.failed_deploy_run();
+        }
+        // An instance that never becomes healthy takes a whole grace period to fail, so a small app gets no second round.
+        let canaries = settings.canary.filter(|count| *count > 0).unwrap_or(u32::MAX);
+        let round = self.desired().min(canaries);
+        let is_round_lost = (1..=self.record.failures.never_healthy()).contains(&round);
+        let is_over_max =
+            settings.max_failures.is_some_and(|max| is_round_lost || (1..=failures).contains(&max));
+        // The failures of a configuration that is known to work say nothing about the deployment.
+        if self.gave_up() || (is_over_max && self.watch.is_some() && !self.is_proven()) {
+            return Some(format!("{} failed", counted(failures, "new instance")));
+        }
+        if !self.watch.as_ref()?.is_overdue {
+            return None;
+        }
+        let deadline = settings.progress_deadline?;
+        Some(format!("no further instance became ready within {} s", deadline.0.as_secs_f64()))
+    }
+
+    /// Returns the likely cause of a failed deployment.
+    pub fn cause(&self, rejections: Option<&Rejections>, cx: &Context) -> Option<String> {
+        let writer = self
+            .awaited_writer()
+            .map(|writer| format!("another task writes to the external volume {}", writer.volume));
+        (self.failure_phrase())
+            .or(writer)
+            .or_else(|| self.quota_phrase())
+            .or_else(|| self.room_phrase(rejections))
+            .or_else(|| rejections?.summary())
+            .or_else(|| self.postponed_update_phrase(cx))
+            .or_else(|| self.checks_phrase())
+    }
+
+    /// Returns the reason why instances are missing, unless they are just starting.
+    pub fn obstacle(&self, now: Now, rejections: Option<&Rejections>) -> Option<String> {
+        let failure = self.failure_phrase().map_or(String::new(), |phrase| format!("; {phrase}"));
+        let failures = counted(self.record.failures.count(), "failure");
+        if let Some(run) = self.failed_deploy_run() {
+            return Some(format!("{run}, so the job's dependents wait{failure}"));
+        }
+        if self.gave_up() {
+            return Some(format!("gave up after {failures}{failure}"));
+        }
+        let is_delayed = !self.delay(now).is_zero();
+        // Once a drain has stopped an instance, other reasons can keep the replacement from starting.
+        let has_all_tasks = self.instances.counts().tasks >= self.instances.count(Mark::Member);
+        if !is_delayed
+            && has_all_tasks
+            && let Some(warning) = self.drain_warning()
+        {
+            return Some(warning);
+        }
+        if !is_delayed && let Some(limit) = self.quota_phrase() {
+            return Some(format!("the next instance cannot start: {limit}"));
+        }
+        let Some(need) = self.need(now).filter(|need| need.count > 0 || self.expected() == 0)
+        else {
+            return (self.unreachable_writer_phrase())
+                .or_else(|| self.no_spare_phrase())
+                .or_else(|| self.room_phrase(rejections))
+                .or_else(|| self.checks_phrase())
+                .or_else(|| self.unconfirmed_stop_phrase());
+        };
+        let instances = counted(need.count.max(1), "instance");
+        if need.is_delayed {
+            let seconds = self.delay(now).as_secs_f64().ceil();
+            return Some(format!("{instances} will start in {seconds} s{failure}"));
+        }
+        let rejections = rejections?;
+        let summary = rejections.summary()?;
+        let resident =
+            self.instances().find(|instance| is_waiting(instance) && instance.is_resident());
+        let home = resident.map(|instance| home_suffix(instance, rejections)).unwrap_or_default();
+        Some(format!("{instances} cannot start: {summary}{home}"))
+    }
+
+    /// Describes the instances in one sentence. An `obstacle` replaces their numbers, unless instances are unknown.
+    pub fn summary(&self, now: Now, obstacle: Option<String>) -> String {
+        let obstacle = obstacle.or_else(|| self.no_offers_phrase(now));
+        let numbers = self.numbers_phrase();
+        let outlook = self.outlook_suffix();
+        match (self.silence_phrase(now), obstacle) {
+            (None, None) => format!("{numbers}{outlook}"),
+            (None, Some(obstacle)) => obstacle,
+            (Some(silence), None) => format!("{numbers}, {silence}{outlook}"),
+            (Some(silence), Some(obstacle)) => format!("{numbers}, {silence}; {obstacle}"),
+        }
+    }
+
+    fn no_offers_phrase(&self, now: Now) -> Option<String> {
+        let need = self.need(now).filter(|need| need.count > 0 || self.expected() == 0)?;
+        let instances = counted(need.count.max(1), "instance");
+        let role = &need.app.role;
+        Some(format!("{instances} cannot start: no agent has offered resources to the role {role}"))
+    }
+
+    fn numbers_phrase(&self) -> String {
+        if self.is_sleeping() {
+            return "sleeping".to_owned();
+        }
+        if self.kind() == Kind::Job {
+            let running = self.instances.counts().tasks - self.unknown().count() as u32;
+            return format!("{} running", counted(running, "task"));
+        }
+        let ready = self.instances().filter(|instance| self.serves(instance)).count();
+        format!("{ready} of {} ready", counted(self.expected(), "instance"))
+    }
+
+    fn outlook_suffix(&self) -> String {
+        match (self.next_run(), self.paused_state()) {
+            (Some(due), _) => format!("; the next run starts at {due}"),
+            (_, Some((_, Some(reason)))) => format!("; the update is paused: {reason}"),
+            (_, Some(_)) => "; the update waits for its promotion".to_owned(),
+            _ if self.instances.count(Mark::Doubled) > 0 => {
+                "; an agent has returned, and its spares stop soon".to_owned()
+            }
+            _ => String::new(),
+        }
+    }
+
+    fn failure_phrase(&self) -> Option<String> {
+        if self.record.failures.count() == 0 {
+            return None;
+        }
+        let failure = self.last_failure()?;
+        Some(format!("last failure on {}: {}", failure.host, failure.message))
+    }
+
+    fn checks_phrase(&self) -> Option<String> {
+        let in_state = |state| {
+            Vec::from_iter(self.instances().filter(|instance| state_of(instance) == Some(state)))
+        };
+        let of_all = |instances: &[&Instance]| {
+            format!("{} of {}", instances.len(), counted(self.expected(), "instance"))
+        };
+        let unhealthy = in_state(InstanceState::Unhealthy);
+        let unreachable = in_state(InstanceState::Unreachable);
+        if let Some(first) = unhealthy.first()
+            && let Some(cause) = &first.task.health.last_failure_cause
+        {
+            return Some(format!("{} unhealthy: {cause}", of_all(&unhealthy)));
+        }
+        let host = &unreachable.first()?.agent.hostname;
+        let is_one_host = unreachable.iter().all(|instance| instance.agent.hostname == *host);
+        let others = if is_one_host { "" } else { " and other machines" };
+        Some(format!("{} unreachable, on {host}{others}", of_all(&unreachable)))
+    }
+
+    pub fn instance_statuses(&self) -> impl Iterator<Item = api::Instance> {
+        self.instances().filter_map(|instance| {
+            Some(api::Instance {
+                state: state_of(instance)?,
+                index: instance.index,
+                task_id: instance.task_id().to_string(),
+                version: instance.app.config_version(),
+                outdated: !self.instances.target().is_current(instance),
+                host: instance.agent.hostname.clone(),
+                ports: instance.task.ports.clone(),
+                started_at: instance.task.started_at,
+                silent_since: instance.silent_since(),
+                spare: instance.is_spare,
+            })
+        })
+    }
+
+    pub fn check_invariants(&self) -> Result<(), Violation> {
+        if !self.instances.is_consistent() {
+            let rule = "the marks and counts must match the instances";
+            return Err(Violation { app: self.id().clone(), rule });
+        }
+        Ok(())
+    }
+}
+
+/// Names the agent for which an instance with volumes waits.
+fn home_suffix(instance: &Instance, rejections: &Rejections) -> String {
+    let Instance { index, agent, .. } = instance;
+    let mut suffix = format!("; the volumes of instance {index} are on {}", agent.hostname);
+    if rejections.iter().all(|(offered, _)| *offered != agent.id) {
+        suffix += ", which makes no offers; check with `mezzo agents` whether it is drained or down; if it \
+                   is gone, kill the instance through /v2 with `wipe=true`, which gives up its volumes";
+    }
+    suffix
+}
+
+fn state_of(instance: &Instance) -> Option<InstanceState> {
+    Some(match instance.phase() {
+        Phase::Idle => return None,
+        Phase::Inactive | Phase::Unreachable => InstanceState::Unreachable,
+        Phase::Suspect => InstanceState::Unknown,
+        Phase::Ready | Phase::Available => InstanceState::Ready,
+        Phase::Stopping => InstanceState::Stopping,
+        _ if instance.task.health.healthy == Some(false) => InstanceState::Unhealthy,
+        _ if instance.task.state == TaskState::TaskKilling => InstanceState::Stopping,
+        Phase::Staging | Phase::NotReady => InstanceState::Starting,
+    })
+}
+
+pub(crate) fn counted(count: u32, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}

@@ -1,0 +1,184 @@
+//! Scaling and rolling updates. The decisions depend only on the current instances, so a rollback, a forced update and
+//! a failover need no rules of their own.
+
+use std::sync::Arc;
+
+use mezzo_apps_model::App;
+
+use super::instances::Instances;
+use super::problems::restart_obstacle;
+use super::scale_order::{StopOrder, instances_to_resume, put_first, volumes_to_reclaim};
+use super::slots::{Counts, SlotKey, Slots};
+use super::target::{Kind, Mark};
+use crate::context::Context;
+use crate::{Goal, Instance};
+
+/// The numbers of instances that an app's upgrade strategy allows.
+#[derive(Clone, Copy)]
+pub(super) struct Capacity {
+    pub desired: u32,
+    /// Number of instances of the target that run beside the fallback.
+    pub canaries: u32,
+    pub min_healthy: u32,
+    max_tasks: u32,
+}
+
+impl Capacity {
+    pub fn new(slots: &Slots, canaries: u32) -> Capacity {
+        let target = slots.target();
+        let follows_agents = target.kind == Kind::PerAgent && target.count > 0;
+        let desired = if follows_agents { slots.count(Mark::Member) } else { target.count };
+        let strategy = target.app.upgrade_strategy;
+        let mut min_healthy = (f64::from(desired) * strategy.minimum_health_capacity).ceil() as u32;
+        let mut max_tasks = (f64::from(desired) * (1.0 + strategy.maximum_over_capacity)) as u32;
+        // As in Marathon, a strategy that leaves no room is widened by one instance.
+        if target.is_pinned() {
+            min_healthy = min_healthy.min(desired.saturating_sub(1));
+            max_tasks = u32::MAX;
+        } else {
+            max_tasks = max_tasks.max(min_healthy.saturating_add(1));
+        }
+        // Outside an update, an instance that leaves its agent waits for its replacement if the strategy has room.
+        if max_tasks > desired && (slots.count(Mark::Stale) == 0 || target.fallback.is_some()) {
+            min_healthy = desired;
+        }
+        let canaries = canaries.min(desired);
+        Capacity { desired, canaries, min_healthy, max_tasks: max_tasks.saturating_add(canaries) }
+    }
+
+    /// Returns the number of slots to add.
+    pub fn missing_slots(self, slots: &Slots) -> u32 {
+        self.desired.saturating_sub(slots.count(Mark::Member))
+    }
+
+    /// Returns the definition and the number of the next launches.
+    pub fn launches(self, slots: &Slots) -> (&Arc<App>, u32) {
+        let target = slots.target();
+        let empty = self.missing_slots(slots)
+            + slots.count(Mark::Vacant)
+            + slots.count(Mark::NeedsSpare)
+            + slots.count(Mark::Leaving);
+        let outdated = slots.count(Mark::Outdated);
+        let (app, count) = match &target.fallback {
+            None => (&target.app, empty + outdated),
+            Some(fallback) if empty > 0 || self.canaries == 0 => (fallback, empty),
+            Some(_) => (
+                &target.app,
+                outdated.min(self.canaries.saturating_sub(slots.count(Mark::Current))),
+            ),
+        };
+        let is_scaling_down = slots.count(Mark::Member) > self.desired;
+        let tasks = slots.counts().tasks;
+        let mut room = if is_scaling_down { 0 } else { self.max_tasks.saturating_sub(tasks) };
+        // Requests wait for an app that wakes up, so only a singleton waits for the end of its last tasks.
+        if target.app.may_sleep() && slots.count(Mark::Member) == 0 && tasks > 0 {
+            room = if target.app.is_singleton() { 0 } else { room.max(1) };
+        }
+        (app, count.min(room))
+    }
+
+    /// Returns whether exactly the desired instances run, and are available.
+    pub fn is_reached(self, slots: &Slots) -> bool {
+        let counts = slots.counts();
+        let tasks = counts.tasks - counts.stopping_later - slots.count(Mark::Doubled);
+        counts.unconfirmed == 0
+            && [slots.count(Mark::Member), slots.count(Mark::Done), tasks] == [self.desired; 3]
+            && (self.desired > 0 || slots.target().count == 0)
+    }
+}
+
+/// Resumes suspended instances, and stops the instances that the app can do without.
+pub(super) fn converge(
+    instances: &mut Instances,
+    capacity: Capacity,
+    order: StopOrder,
+    cx: &mut Context,
+) {
+    resume_stopped_instances(instances, capacity, cx);
+    if instances.target().kind == Kind::Resident && capacity.missing_slots(instances) > 0 {
+        reclaim_kept_volumes(instances, capacity, cx);
+    }
+
+    // An instance that is stored as healthy may have failed since.
+    if instances.counts().unconfirmed > 0 && capacity.desired > 0 {
+        return;
+    }
+    let surplus = order.surplus_slots(instances, capacity.desired);
+    if !surplus.is_empty() {
+        put_first(instances, &surplus, cx);
+    }
+    for key in surplus {
+        retire(instances, key, cx);
+    }
+    if instances.target().count == 0 {
+        for id in instances.lost() {
+            instances.stop(&id, Goal::Stopped, cx);
+        }
+    }
+
+    while let Some(id) = next_to_stop(instances, capacity, cx).map(|instance| instance.id.clone()) {
+        instances.stop(&id, Goal::Running, cx);
+    }
+}
+
+fn resume_stopped_instances(instances: &mut Instances, capacity: Capacity, cx: &mut Context) {
+    let resumed = instances_to_resume(instances, capacity.missing_slots(instances));
+    let resumed = Vec::from_iter(resumed.iter().map(|instance| instance.id.clone()));
+    if resumed.is_empty() {
+        return;
+    }
+
+    // Release 0.2 stores no order, so a stopped instance can be ahead of a running instance.
+    put_first(instances, &[], cx);
+    for id in resumed {
+        instances.edit(&id, cx, |instance| instance.goal = Goal::Running);
+    }
+}
+
+/// Fills the missing slots with the volumes that an earlier app with the same id has left.
+fn reclaim_kept_volumes(instances: &mut Instances, capacity: Capacity, cx: &mut Context) {
+    let app = instances.target().app.clone();
+    let count = capacity.missing_slots(instances);
+    let reclaimed = volumes_to_reclaim(&app, &cx.kept, &instances.keeping(), count);
+
+    for id in Vec::from_iter(reclaimed.iter().map(|kept| kept.instance.clone())) {
+        let Some(kept) = cx.kept.remove(&id, &mut cx.store) else { continue };
+        let mut instance = kept.into_instance(&app);
+        if instances.slot((None, instance.index)).iter().any(|other| other.goal == Goal::Running) {
+            let (_, index) = instances.free_slot();
+            instance.index = index;
+        }
+        instances.launch(instance, cx);
+        cx.roles.revive(&app.role);
+    }
+}
+
+/// Stops the instances of a slot without a replacement.
+pub(super) fn retire(instances: &mut Instances, key: SlotKey, cx: &mut Context) {
+    for id in Vec::from_iter(instances.slot(key).iter().map(|instance| instance.id.clone())) {
+        instances.stop(&id, Goal::Stopped, cx);
+    }
+}
+
+fn next_to_stop<'a>(slots: &'a Slots, capacity: Capacity, cx: &Context) -> Option<&'a Instance> {
+    let first = |mark| {
+        let mut marked = slots.marked(mark).filter_map(|key| {
+            let slot = slots.slot(key);
+            slot.iter().find(|instance| slots.target().reason_to_stop(instance, slot) == Some(mark))
+        });
+        let is_dispensable = matches!(mark, Mark::Useless | Mark::Superseded);
+        marked.find(|instance| is_dispensable || restart_obstacle(slots, instance, cx).is_none())
+    };
+    let Counts { healthy, recovering, .. } = slots.counts();
+    let healthy = healthy - slots.count(Mark::Doubled);
+    let can_stop_ready = healthy > capacity.min_healthy;
+    // A short fault that all instances share must not cost more instances than the strategy allows.
+    let can_stop_recovering = healthy + recovering > capacity.min_healthy;
+    let order = [
+        (Mark::Useless, true),
+        (Mark::Recovering, can_stop_recovering),
+        (Mark::Superseded, can_stop_ready),
+        (Mark::Replaceable, can_stop_ready),
+    ];
+    order.into_iter().filter(|(_, is_allowed)| *is_allowed).find_map(|(mark, _)| first(mark))
+}

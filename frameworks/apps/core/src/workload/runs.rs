@@ -1,0 +1,162 @@
+//! The runs of a job.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use mezzo_apps_model::api::{Run, RunState};
+use mezzo_apps_model::{Job, Overlap, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::instances::Instances;
+use super::slots::SlotKey;
+use crate::Goal;
+use crate::context::Context;
+
+/// Maximum number of active runs. Runs that last longer than their schedule's period would otherwise accumulate.
+const ACTIVE_MAX: usize = 32;
+/// Number of ended runs that are kept.
+const ENDED_MAX: usize = 20;
+/// A clock that is set back by less than this time repeats no run.
+const CLOCK_TOLERANCE: Duration = Duration::from_secs(60);
+
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Runs {
+    /// Oldest first.
+    runs: Vec<Run>,
+    /// For each active run, the number of indexes that have had an instance.
+    launched: BTreeMap<u64, u32>,
+    /// The next scheduled time. Times that pass while no scheduler leads result in one late run.
+    due: Option<Timestamp>,
+}
+
+impl Runs {
+    pub fn all(&self) -> &[Run] {
+        &self.runs
+    }
+
+    pub fn due(&self) -> Option<Timestamp> {
+        self.due
+    }
+
+    /// Adopts a new definition, which also applies to the remaining tasks of active runs.
+    pub fn define(&mut self, job: &Job, is_new: bool, instances: &mut Instances, cx: &mut Context) {
+        self.skip_missed(job, cx.time());
+        self.end(instances, cx, |run| outcome(job, run));
+        if is_new && job.schedule.is_none() && !job.run_on_deploy {
+            self.start(cx.time());
+        }
+    }
+
+    /// Schedules the next run after `time`, and drops the times that have passed.
+    pub fn skip_missed(&mut self, job: &Job, time: Timestamp) {
+        self.due = job.schedule.as_ref().and_then(|schedule| schedule.next_after(time));
+    }
+
+    /// Brings the next run forward if it was scheduled while the clock was ahead.
+    pub fn correct_clock_jump(&mut self, job: &Job, time: Timestamp) {
+        let Some(schedule) = &job.schedule else { return };
+        let latest = schedule.next_after(time.plus(CLOCK_TOLERANCE));
+        if latest.is_some() && self.due > latest {
+            self.due = schedule.next_after(time);
+        }
+    }
+
+    /// Starts a run if its time has come. Returns false if nothing changed.
+    pub fn follow_schedule(
+        &mut self,
+        job: &Job,
+        instances: &mut Instances,
+        cx: &mut Context,
+    ) -> bool {
+        if self.due.is_none_or(|due| due > cx.time()) {
+            return false;
+        }
+        let Some(schedule) = &job.schedule else { return false };
+        self.due = schedule.next_after(cx.time());
+        if schedule.overlap == Overlap::Replace {
+            self.stop(instances, cx);
+        }
+        if schedule.overlap == Overlap::Allow || self.launched.is_empty() {
+            self.start(cx.time());
+        }
+        true
+    }
+
+    /// Starts a run, or returns false if too many runs are active.
+    pub fn start(&mut self, started_at: Timestamp) -> bool {
+        if self.launched.len() == ACTIVE_MAX {
+            return false;
+        }
+        let number = self.runs.last().map_or(1, |run| run.number + 1);
+        let state = RunState::Active;
+        self.runs.push(Run { number, state, started_at, ended_at: None, succeeded: 0, failed: 0 });
+        self.launched.insert(number, 0);
+        true
+    }
+
+    pub fn stop(&mut self, instances: &mut Instances, cx: &mut Context) {
+        self.end(instances, cx, |_| Some(RunState::Stopped));
+    }
+
+    /// Counts the result of a task.
+    pub fn record(
+        &mut self,
+        job: &Job,
+        number: u64,
+        succeeded: bool,
+        instances: &mut Instances,
+        cx: &mut Context,
+    ) {
+        if let Some(run) = self.runs.iter_mut().find(|run| run.number == number) {
+            *(if succeeded { &mut run.succeeded } else { &mut run.failed }) += 1;
+        }
+        self.end(instances, cx, |run| outcome(job, run));
+    }
+
+    /// Returns the number of new indexes that may start now.
+    pub fn missing_slots(&self, job: &Job) -> u32 {
+        self.runs.iter().map(|run| self.room(job, run)).fold(0, u32::saturating_add)
+    }
+
+    pub fn take_slot(&mut self, job: &Job) -> Option<SlotKey> {
+        let number = self.runs.iter().find(|run| self.room(job, run) > 0)?.number;
+        let launched = self.launched.get_mut(&number)?;
+        *launched += 1;
+        Some((Some(number), *launched - 1))
+    }
+
+    fn room(&self, job: &Job, run: &Run) -> u32 {
+        let allowed = job.completions.min(run.succeeded.saturating_add(job.parallelism));
+        self.launched.get(&run.number).map_or(0, |launched| allowed.saturating_sub(*launched))
+    }
+
+    /// Ends the active runs that have an outcome.
+    fn end(
+        &mut self,
+        instances: &mut Instances,
+        cx: &mut Context,
+        outcome: impl Fn(&Run) -> Option<RunState>,
+    ) {
+        for run in self.runs.iter_mut().filter(|run| run.state == RunState::Active) {
+            let Some(state) = outcome(run) else { continue };
+            run.state = state;
+            run.ended_at = Some(cx.time());
+            self.launched.remove(&run.number);
+            for id in instances.ids(|instance| instance.run == Some(run.number)) {
+                instances.stop(&id, Goal::Decommissioned, cx);
+            }
+        }
+        let excess = self.runs.len().saturating_sub(self.launched.len() + ENDED_MAX);
+        self.runs.extract_if(.., |run| run.state != RunState::Active).take(excess).for_each(drop);
+    }
+}
+
+fn outcome(job: &Job, run: &Run) -> Option<RunState> {
+    if run.succeeded >= job.completions {
+        Some(RunState::Succeeded)
+    } else if run.failed > job.retries {
+        Some(RunState::Failed)
+    } else {
+        None
+    }
+}

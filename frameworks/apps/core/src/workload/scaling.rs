@@ -1,0 +1,200 @@
+//! The number of instances of an autoscaled app. It belongs to the workload's record and not to the definition, so a
+//! decision is neither a version nor a deployment, and neither `apply` nor a rollback undoes it.
+
+use mezzo_apps_model::api::{AutoscaleStatus, ScalingDecision};
+use mezzo_apps_model::{App, Autoscale};
+use mezzo_types::Now;
+use serde::{Deserialize, Serialize};
+
+use super::Workload;
+use super::target::Mark;
+use crate::autoscaler::{Autoscaler, Decision};
+use crate::context::Context;
+use crate::instance::Phase;
+use crate::{RequestLoad, Usage};
+
+/// Number of decisions that are stored. Each write of the workload's record repeats them.
+const DECISIONS_MAX: usize = 10;
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Scaling {
+    pub count: u32,
+    /// Oldest first.
+    decisions: Vec<ScalingDecision>,
+}
+
+impl Scaling {
+    fn set(&mut self, count: u32, reason: &str, cx: &Context) {
+        if count == self.count {
+            return;
+        }
+        if self.decisions.len() >= DECISIONS_MAX {
+            self.decisions.remove(0);
+        }
+        let reason = reason.to_owned();
+        self.decisions.push(ScalingDecision {
+            time: cx.time(),
+            from: self.count,
+            to: count,
+            reason,
+        });
+        self.count = count;
+    }
+}
+
+impl Workload {
+    /// Returns the number of instances, if autoscaling chooses it.
+    pub fn autoscaled_count(&self) -> Option<u32> {
+        self.record.scaling.as_ref().map(|scaling| scaling.count)
+    }
+
+    pub fn is_sleeping(&self) -> bool {
+        self.autoscaled_count() == Some(0)
+    }
+
+    pub fn can_wake(&self) -> bool {
+        !self.record.removed && self.app().may_sleep()
+    }
+
+    /// Returns the settings of an app whose load must be measured.
+    pub fn awake_autoscale(&self) -> Option<Autoscale> {
+        if self.autoscaled_count()? > 0 { self.app().autoscale() } else { None }
+    }
+
+    /// Carries the number of instances over to `app`, which is about to take effect.
+    pub(super) fn carry_count_over(&mut self, app: &App, is_new: bool, cx: &mut Context) {
+        self.autoscaler = Autoscaler::default();
+        if app.may_sleep() || self.can_wake() {
+            cx.changed_endpoints.insert(app.id.clone());
+        }
+        let Some(settings) = app.autoscale() else {
+            self.record.scaling = None;
+            return;
+        };
+        let is_starting = is_new || self.app().instances == 0;
+        let count = if is_starting { settings.bounded(app.instances) } else { self.desired() };
+        let is_release = !self.has_proven(app);
+        let launched = self.instances.count(Mark::Member);
+        let scaling = self.record.scaling.get_or_insert(Scaling { count, decisions: Vec::new() });
+        if count > 0 {
+            let reason = format!("the bounds changed to {}-{}", settings.min, settings.max);
+            scaling.set(settings.bounded(count), &reason, cx);
+        } else if is_release || !app.may_sleep() {
+            scaling.set(settings.bounded(1), "a deployment needs a running instance", cx);
+        }
+        if (1..scaling.count).contains(&launched) && is_release && !is_starting {
+            let reason = "a deployment does not wait for instances that have found no room";
+            scaling.set(settings.bounded(launched), reason, cx);
+        }
+    }
+
+    /// Returns the number of instances after a hold. Tasks that the records lack come from later decisions.
+    pub(super) fn count_after_adoption(&self) -> u32 {
+        let found = self.instances.count(Mark::Member);
+        match self.app().autoscale() {
+            Some(settings) if found > self.desired() => settings.bounded(found),
+            _ => self.desired(),
+        }
+    }
+
+    pub fn wake(&mut self, cx: &mut Context) {
+        self.autoscaler.restart_idle_time();
+        if self.is_sleeping() && !self.is_frozen(cx) {
+            self.scale_to(1, "a request arrived", cx);
+        }
+    }
+
+    pub fn record_requests(&mut self, now: Now, load: RequestLoad) {
+        self.autoscaler.record_requests(now, load);
+    }
+
+    pub fn record_usage(&mut self, now: Now, usage: &Usage) {
+        let routed = self.instances.iter().filter(|instance| instance.is_routed());
+        self.autoscaler.record_usage(now, routed, usage);
+    }
+
+    /// Acts on the latest measurements. Returns true if the number of instances has changed.
+    pub fn autoscale(&mut self, cx: &mut Context) -> bool {
+        let Some(settings) = self.awake_autoscale() else { return false };
+        if self.reason_to_hold(cx).is_some() {
+            self.autoscaler = Autoscaler::default();
+            return false;
+        }
+        // Sleep would complete a deployment whose instances do not start, or keep a slow app from ever answering.
+        if self.watch.is_some() || self.is_waking_up() {
+            self.autoscaler.restart_idle_time();
+        }
+        let current = self.desired();
+        let routed = self.routed_count();
+        let decision = self.autoscaler.decide(cx.now, &settings, current, routed);
+        let Some(Decision { count, reason }) = decision else { return false };
+        self.scale_to(count, &reason, cx);
+        true
+    }
+
+    /// Changes the number of instances, if the app is autoscaled.
+    pub(super) fn scale_to(&mut self, count: u32, reason: &str, cx: &mut Context) {
+        let Some(scaling) = &mut self.record.scaling else { return };
+        if count == 0 || scaling.count == 0 {
+            self.autoscaler = Autoscaler::default();
+            cx.changed_endpoints.insert(self.record.id.clone());
+        }
+        scaling.set(count, reason, cx);
+        self.aim_at(self.app().clone(), cx);
+        self.save(cx);
+    }
+
+    fn reason_to_hold(&self, cx: &Context) -> Option<&'static str> {
+        let is_uninformed = !cx.is_subscribed() || self.instances.counts().unconfirmed > 0;
+        let is_deploying = self.watch.is_some() || self.record.pause.is_some();
+        let reasons = [
+            (self.is_frozen(cx), "while launches are off"),
+            (is_deploying && self.replaces_instances(), "during the deployment"),
+            // Sleep would hide the failure.
+            (!self.is_proven() || self.gave_up(), "until this version works"),
+            (is_uninformed, "until the master has reported all instances"),
+        ];
+        reasons.into_iter().find_map(|(applies, reason)| applies.then_some(reason))
+    }
+
+    /// Returns whether no instance is ready yet, and a first attempt to start an instance is under way.
+    fn is_waking_up(&self) -> bool {
+        let mut starting = self
+            .instances()
+            .filter(|instance| matches!(instance.phase(), Phase::Staging | Phase::NotReady));
+        self.routed_count() == 0 && starting.any(|instance| instance.task.incarnation == 1)
+    }
+
+    fn replaces_instances(&self) -> bool {
+        !self.is_proven() || self.record.pause.is_some() || self.instances.count(Mark::Stale) > 0
+    }
+
+    /// Returns whether an autoscaled app runs within its bounds. A deployment does not wait for further instances, which
+    /// an overloaded app may never have all at once.
+    pub(super) fn is_within_bounds(&self) -> bool {
+        let Some(settings) = self.awake_autoscale() else { return false };
+        let counts = self.instances.counts();
+        !self.replaces_instances()
+            && counts.unconfirmed == 0
+            && counts.tasks <= self.desired()
+            && self.instances.count(Mark::Done) >= settings.bounded(1)
+    }
+
+    fn routed_count(&self) -> u32 {
+        self.instances().filter(|instance| instance.is_routed()).count() as u32
+    }
+
+    pub fn autoscale_status(&self, now: Now, cx: &Context) -> Option<AutoscaleStatus> {
+        let settings = self.app().mezzo.autoscale?;
+        let Some(Scaling { count, decisions }) = &self.record.scaling else {
+            let summary = format!("stopped; resume with `mezzo app scale {} 1`", self.id());
+            return Some(AutoscaleStatus { summary, decisions: Vec::new() });
+        };
+        let summary = match self.reason_to_hold(cx) {
+            Some(reason) => format!("keeps the number of instances {reason}"),
+            None if *count == 0 => "the next routed request wakes the app".to_owned(),
+            None => self.autoscaler.describe(now, &settings, *count, self.routed_count()),
+        };
+        Some(AutoscaleStatus { summary, decisions: decisions.clone() })
+    }
+}

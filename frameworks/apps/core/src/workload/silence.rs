@@ -1,0 +1,65 @@
+//! Describes the instances on silent agents.
+
+use mezzo_apps_model::Timestamp;
+use mezzo_apps_model::api::SilentAgent;
+use mezzo_toolkit::mark_gone_advice;
+use mezzo_types::{Now, format_silence};
+
+use super::Workload;
+use crate::Instance;
+use crate::instance::Phase;
+
+impl Workload {
+    /// Returns the instances in the state `unknown`.
+    pub fn unknown(&self) -> impl Iterator<Item = &Instance> {
+        self.instances().filter(|instance| instance.phase() == Phase::Suspect)
+    }
+
+    /// Returns the agents of the unknown instances, longest silence first.
+    pub fn silent_agents(&self) -> Vec<SilentAgent> {
+        agents_of(self.unknown())
+    }
+
+    /// Returns a phrase such as "1 unknown: node7 has not answered for 4 s". It includes the unreachable instances.
+    pub(super) fn silence_phrase(&self, now: Now) -> Option<String> {
+        let silent =
+            || self.unknown().chain(self.instances().filter(|instance| instance.is_unreachable()));
+        let agents = Vec::from_iter(agents_of(silent()).iter().map(|agent| {
+            let seconds = Timestamp::from(now).since(agent.since).as_secs();
+            format_silence(&agent.host, seconds)
+        }));
+        let count = silent().count();
+        (count > 0).then(|| format!("{count} unknown: {}", agents.join(", ")))
+    }
+
+    /// Describes an unreachable instance that is not replaced, because it may still write to an external volume.
+    pub(super) fn unreachable_writer_phrase(&self) -> Option<String> {
+        let is_awaited =
+            |instance: &&Instance| instance.is_unreachable() && !instance.may_be_given_up();
+        let host = &self.instances().find(is_awaited)?.agent.hostname;
+        Some(format!(
+            "the instance on {host} may still write to its external volume; if that machine is lost, {}",
+            mark_gone_advice(host)
+        ))
+    }
+
+    /// Describes a stop that waits for a silent agent, and the way to end the wait.
+    pub fn unconfirmed_stop_phrase(&self) -> Option<String> {
+        let instance = self.instances().find(|instance| instance.awaits_kill())?;
+        let host = &instance.agent.hostname;
+        Some(format!(
+            "an instance on {host} cannot stop until that machine answers; if it is lost, {}",
+            mark_gone_advice(host)
+        ))
+    }
+}
+
+fn agents_of<'a>(instances: impl Iterator<Item = &'a Instance>) -> Vec<SilentAgent> {
+    let mut agents = Vec::from_iter(
+        instances.filter_map(|instance| Some((instance.silent_since()?, &instance.agent.hostname))),
+    );
+    agents.sort_unstable();
+    agents.dedup_by_key(|(_, host)| *host);
+    agents.truncate(SilentAgent::MAX_LISTED);
+    agents.into_iter().map(|(since, host)| SilentAgent { host: host.clone(), since }).collect()
+}

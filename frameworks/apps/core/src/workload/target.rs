@@ -1,0 +1,282 @@
+//! The definition that an app's instances approach, and their distance from it.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use mezzo_apps_model::{App, NoSpares, PodResources};
+use mezzo_toolkit::Demand;
+
+use super::spares::is_redundant;
+use crate::instance::Phase;
+use crate::{Goal, Instance};
+
+/// The way in which an app gets its instances.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// The instances can run anywhere. Only this kind starts a replacement before the old task has ended.
+    Movable,
+    /// Each instance stays with its volumes.
+    Resident,
+    /// Each agent has one instance.
+    PerAgent,
+    Job,
+}
+
+/// A property of a slot, which consists of the instances that share an index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Mark {
+    /// The slot counts toward the app's `instances`.
+    Member,
+    /// The slot is no member, but keeps volumes.
+    Suspended,
+    /// The slot has a task of a removed app, whose volumes will be kept.
+    Keeping,
+    /// The slot needs a launch, because it has no task.
+    Vacant,
+    /// The slot needs a launch, because its task is on a suspect agent.
+    NeedsSpare,
+    /// The slot has a healthy spare beside its original, and the two count as one instance.
+    Doubled,
+    /// The slot has only a [retained](Instance::is_retained) instance, beside which no replacement can start.
+    Lost,
+    /// The slot needs a launch, because its task must leave its agent.
+    Leaving,
+    /// The slot needs a launch, because its task has an earlier configuration.
+    Outdated,
+    /// The slot has a task of the target's configuration.
+    Current,
+    /// That task is available.
+    Done,
+    /// The slot has a task of an earlier configuration, with or without a replacement.
+    Stale,
+    /// The outdated task stays until its agent has reserved the additional resources of the target.
+    NeedsRoom,
+    /// The slot has an available task of the target's configuration, and its reservation may be too large.
+    Surplus,
+    /// The slot has a task that must go, and that is not ready or is a second spare.
+    Useless,
+    /// The slot has a task that must go and [may recover](Instance::may_recover), but no available replacement.
+    Recovering,
+    /// The slot has a ready task whose replacement is available.
+    Superseded,
+    /// The slot has a ready task that must go, but no available replacement.
+    Replaceable,
+}
+
+impl Mark {
+    pub const COUNT: usize = Mark::Replaceable as usize + 1;
+}
+
+/// An instance replaces the instances of lower tiers in its slot.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Tier {
+    Evacuating,
+    Outdated,
+    Current,
+}
+
+#[derive(Clone)]
+pub(super) struct Target {
+    pub app: Arc<App>,
+    /// The app's `instances`, or the number that autoscaling has chosen.
+    pub count: u32,
+    pub kind: Kind,
+    /// Set while an update waits for its promotion or for resizes. Outdated instances then stay, and this definition replaces the
+    /// instances that fail.
+    pub fallback: Option<Arc<App>>,
+    /// `Ok` if the instances on suspect agents get spares.
+    pub spares: Result<(), NoSpares>,
+}
+
+impl Target {
+    pub fn new(app: Arc<App>, count: u32, fallback: Option<Arc<App>>) -> Target {
+        let kind = match &app.mezzo {
+            mezzo if mezzo.job.is_some() => Kind::Job,
+            mezzo if mezzo.instances.is_some() => Kind::PerAgent,
+            _ if app.is_resident() => Kind::Resident,
+            _ => Kind::Movable,
+        };
+        let spares = app.check_spares().and(fallback.as_deref().map_or(Ok(()), App::check_spares));
+        Target { app, count, kind, fallback, spares }
+    }
+
+    /// Returns whether a relaunch must use the same agent.
+    pub fn is_pinned(&self) -> bool {
+        matches!(self.kind, Kind::Resident | Kind::PerAgent)
+    }
+
+    /// Returns whether `app` has the target's configuration. The tasks of a job finish as they were started.
+    pub fn matches(&self, app: &App) -> bool {
+        self.kind == Kind::Job || app.config_version() == self.app.config_version()
+    }
+
+    /// Returns whether an instance is known to have the target's configuration.
+    pub fn is_current(&self, instance: &Instance) -> bool {
+        self.matches(&instance.app) && !instance.is_foreign
+    }
+
+    /// Returns whether an instance counts toward the maximum capacity. A suspect instance leaves room for its spare.
+    pub fn counts_as_task(&self, instance: &Instance) -> bool {
+        instance.phase() > Phase::Inactive && !self.may_have_spare(instance)
+    }
+
+    fn may_have_spare(&self, instance: &Instance) -> bool {
+        let is_allowed = instance.suspicion.is_some_and(|suspicion| suspicion.spares_allowed);
+        self.spares.is_ok() && is_allowed && !instance.is_unreachable()
+    }
+
+    /// Returns whether an instance counts toward the minimum health. Only new instances must prove themselves.
+    pub fn counts_as_healthy(&self, instance: &Instance) -> bool {
+        instance.is_ready() && (instance.task.available || self.tier(instance) != Tier::Current)
+    }
+
+    /// Returns whether an instance would count toward the minimum health again if it recovered.
+    pub fn counts_as_recovering(&self, instance: &Instance) -> bool {
+        instance.may_recover() && self.tier(instance) != Tier::Current
+    }
+
+    /// Returns the resources that an outdated instance with volumes lacks for the target, unless they are reserved.
+    pub fn missing_room(&self, instance: &Instance) -> Option<Demand> {
+        let must_grow_here = self.kind == Kind::Resident
+            && self.fallback.is_none()
+            && self.tier(instance) == Tier::Outdated;
+        if !must_grow_here || instance.has_room_for == Some(self.app.config_version()) {
+            return None;
+        }
+        let held = match instance.found_size {
+            Some(PodResources { cpus, mem, disk, gpus }) => {
+                App { cpus, mem, disk, gpus, ..App::default() }.demand()
+            }
+            None => instance.app.demand(),
+        };
+        let extra = self.app.demand().beyond(&held, &instance.task.ports, &instance.disks);
+        (!extra.is_empty()).then_some(extra)
+    }
+
+    pub fn marks(&self, slot: &[Instance]) -> Vec<Mark> {
+        let has_goal = |goal| slot.iter().any(|instance| instance.goal == goal);
+        let mut marks = Vec::new();
+        if has_goal(Goal::Kept) {
+            marks.push(Mark::Keeping);
+        }
+        if !has_goal(Goal::Running) {
+            if has_goal(Goal::Stopped) {
+                marks.push(Mark::Suspended);
+            }
+            return marks;
+        }
+        let is_movable = self.kind == Kind::Movable;
+        let mut running = slot.iter().filter(|instance| instance.goal == Goal::Running);
+        if !is_movable && running.all(Instance::is_retained) {
+            marks.push(Mark::Lost);
+            // The app follows the cluster, which has lost this agent.
+            if self.kind == Kind::PerAgent {
+                return marks;
+            }
+        }
+        marks.push(Mark::Member);
+        let needs_spare = self.needs_spare(slot);
+        if needs_spare {
+            marks.push(Mark::NeedsSpare);
+        }
+        match active(slot).map(|instance| self.tier(instance)).max() {
+            // After any stop, a singleton starts again only when the end of its task is confirmed.
+            None if is_movable && slot.iter().any(is_stopping) && self.app.is_singleton() => {}
+            None if is_movable || slot.iter().any(Instance::is_idle) => marks.push(Mark::Vacant),
+            Some(Tier::Evacuating) if !needs_spare => marks.push(Mark::Leaving),
+            Some(Tier::Outdated) if is_movable && !needs_spare => marks.push(Mark::Outdated),
+            Some(Tier::Current) => marks.push(Mark::Current),
+            None | Some(Tier::Evacuating | Tier::Outdated) => {}
+        }
+        for instance in active(slot) {
+            let is_done =
+                self.tier(instance) == Tier::Current && instance.phase() == Phase::Available;
+            if is_done {
+                marks.push(Mark::Done);
+            }
+            if !self.is_current(instance) {
+                marks.push(Mark::Stale);
+            }
+            if is_done && instance.has_surplus {
+                marks.push(Mark::Surplus);
+            }
+            if self.missing_room(instance).is_some() {
+                marks.push(Mark::NeedsRoom);
+            }
+            marks.extend(self.reason_to_stop(instance, slot));
+            if is_redundant(instance, slot) && self.counts_as_healthy(instance) {
+                marks.push(Mark::Doubled);
+            }
+        }
+        marks
+    }
+
+    /// Returns whether a slot has a suspect task, and no task on another agent that may stay.
+    fn needs_spare(&self, slot: &[Instance]) -> bool {
+        let mut wanted = active(slot).filter(|instance| !self.is_unwanted(instance));
+        active(slot).any(|instance| self.may_have_spare(instance))
+            && wanted.all(|instance| self.may_have_spare(instance))
+    }
+
+    fn is_unwanted(&self, instance: &Instance) -> bool {
+        match self.tier(instance) {
+            Tier::Evacuating => true,
+            Tier::Outdated => self.fallback.is_none(),
+            Tier::Current => false,
+        }
+    }
+
+    /// Returns `Useless`, `Recovering`, `Superseded` or `Replaceable` if the instance's task must go.
+    pub fn reason_to_stop(&self, instance: &Instance, slot: &[Instance]) -> Option<Mark> {
+        let tier = self.tier(instance);
+        let rank = |instance: &Instance| {
+            (instance.phase(), Reverse(instance.task.staged_at), instance.id.uuid)
+        };
+        // A tier has two instances if, for example, an unreachable instance returns after it was replaced. A spare is no
+        // duplicate of its original, and a suspect instance cannot be compared.
+        let is_duplicate = active(slot).any(|other| {
+            self.tier(other) == tier
+                && other.is_spare == instance.is_spare
+                && ![other.phase(), instance.phase()].contains(&Phase::Suspect)
+                && rank(other) > rank(instance)
+        });
+        let replaces =
+            |other: &Instance| self.tier(other) > tier && other.phase() == Phase::Available;
+        if !is_active(instance)
+            || !(is_duplicate || self.is_unwanted(instance))
+            || self.missing_room(instance).is_some()
+        {
+            return None;
+        }
+        let is_replaced = is_duplicate || slot.iter().any(replaces);
+        Some(match (instance.is_ready(), is_replaced) {
+            _ if is_duplicate && instance.is_spare => Mark::Useless,
+            (false, false) if instance.phase() == Phase::Suspect => return None,
+            (true, true) => Mark::Superseded,
+            (true, false) => Mark::Replaceable,
+            (false, false) if instance.may_recover() => Mark::Recovering,
+            (false, _) => Mark::Useless,
+        })
+    }
+
+    fn tier(&self, instance: &Instance) -> Tier {
+        match (instance.evacuating, self.is_current(instance)) {
+            (true, _) => Tier::Evacuating,
+            (false, false) => Tier::Outdated,
+            (false, true) => Tier::Current,
+        }
+    }
+}
+
+/// Returns whether the instance is ready or may become ready.
+pub(super) fn is_active(instance: &Instance) -> bool {
+    instance.phase() > Phase::Stopping
+}
+
+fn is_stopping(instance: &Instance) -> bool {
+    instance.phase() == Phase::Stopping
+}
+
+pub(super) fn active(slot: &[Instance]) -> impl Iterator<Item = &Instance> {
+    slot.iter().filter(|instance| is_active(instance))
+}

@@ -1,0 +1,231 @@
+//! Stored records of earlier versions.
+//!
+//! Each file in `records/` has the keys and values that a version wrote for [`scenario`]. Never change these files. After
+//! adding a field, make the scenario use it, and add a file: `MEZZO_RECORD_TO=FILE cargo test -p mezzo-apps-core records::`.
+
+use std::collections::BTreeSet;
+
+use mezzo_apps_core::{Change, Command};
+use mezzo_apps_model::api::DeploymentState;
+use serde_json::{Value, json};
+
+use crate::world::{Records, World, app, id, job, resident};
+
+const SAMPLES: [&str; 7] = [
+    include_str!("records/1.tsv"),
+    include_str!("records/2.tsv"),
+    include_str!("records/3.tsv"),
+    include_str!("records/4.tsv"),
+    include_str!("records/5.tsv"),
+    include_str!("records/6.tsv"),
+    include_str!("records/7.tsv"),
+];
+
+fn parse(sample: &str) -> Records {
+    let records = sample.lines().map(|line| line.split_once('\t').unwrap());
+    records.map(|(key, value)| (key.to_owned(), value.into())).collect()
+}
+
+/// Returns records of every kind.
+fn scenario() -> Records {
+    let schedule = json!({"cron": "0 3 * * *", "timeZone": "Europe/Berlin"});
+    let mut world = World::running(
+        2,
+        &[
+            app("/canary", 2, json!({"mezzo": {"canary": 1}})),
+            app("/paused", 1, json!({"mezzo": {"maxFailures": 1, "onFailure": "pause"}})),
+            app("/node", 1, json!({"mezzo": {"instances": "every"}})),
+            resident("/db", 1),
+            resident("/gone", 1),
+            job(json!({"timeout": 60, "schedule": schedule}), "endless"),
+        ],
+    );
+    let creation = world.put(&[resident("/kept", 1), app("/sick", 1, json!({"cmd": "sick"}))]);
+    world.run(5.0);
+    world.change(Change::RollBack(creation.id));
+    world.execute(Command::StartRun(id("/job"))).unwrap();
+    world.put(&[json!({"id": "/canary", "cmd": "v2"})]);
+    world.put(&[json!({"id": "/paused", "cmd": "crash"})]);
+    world.set_secret("*", "registry", 1);
+    let complete = include_str!("../../../model/tests/definitions/complete.json");
+    world.put(&serde_json::from_str::<Vec<Value>>(complete).unwrap());
+    crate::network::enable(&mut world);
+    let private = json!({"networks": [{"mode": "container"}], "mezzo": {"allowFrom": ["shop"]}});
+    world.put(&[app("/private", 0, private)]);
+    world.put(&[json!({
+        "id": "/migration", "cmd": "exit", "networks": [{"mode": "container"}],
+        "healthChecks": [{"protocol": "COMMAND", "command": {"value": "true", "shell": false}}],
+        "mezzo": {
+            "aliases": ["setup"], "job": {"runOnDeploy": true},
+            "files": [{"path": "data", "content": "AA==", "base64": true}],
+        },
+    })]);
+    world.checker.wiped.push("gone.".to_owned());
+    world.change(Change::RemoveApp(id("/gone")));
+    world.run(5.0);
+
+    // The simulated master cannot launch pods, so the scenario ends before the ACCEPT arrives.
+    let container = json!({
+        "name": "server", "resources": {"cpus": 1, "mem": 64}, "exec": {"command": {"shell": "v1"}},
+        "healthCheck": {"exec": {"command": {"shell": "true"}}},
+        "volumeMounts": [{"name": "pages", "mountPath": "pages"}],
+    });
+    world.put(&[json!({
+        "id": "/pod", "containers": [container], "volumes": [{"name": "pages"}],
+        "mezzo": {"files": [{"path": "conf", "content": "a", "container": "server"}]},
+    })]);
+    while world.scheduler.instances(&id("/pod")).next().is_none() {
+        assert!(world.step(world.cluster.now_ms));
+    }
+    let backup = world.records.clone();
+    world.restore(&backup);
+    world.run(1.0);
+    world.cluster.rejoin(0);
+    world.run(1.0);
+    world.records.retain(|key, _| {
+        ["hold", "recovery", "abandoned"].iter().any(|table| key.starts_with(table))
+    });
+    let special = records_of_silent_agents().into_iter().chain(records_of_scaling());
+    special.chain(world.records).chain(backup).collect()
+}
+
+/// Returns the records of an autoscaled app, one of whose instances is moving.
+fn records_of_scaling() -> Records {
+    let mut world = World::new(1);
+    world.cluster.add_ports();
+    for max in [3, 2] {
+        let target = json!({"cpu": 70, "concurrency": 10, "runQueueDelay": 20});
+        let autoscale =
+            json!({"min": 0, "max": max, "target": target, "idleAfter": 60, "scaleDownAfter": 60});
+        let settings = json!({"autoscale": autoscale, "routes": ["scaled"]});
+        world.put(&[app(
+            "/scaled",
+            3,
+            json!({"portDefinitions": [{"port": 9999}], "mezzo": settings}),
+        )]);
+        world.run(5.0);
+    }
+    world.cluster.add_agent();
+    world.cluster.add_ports();
+    world.execute(Command::Rebalance(id("/scaled"))).unwrap();
+    world.run(0.0);
+    world.records.retain(|key, _| key.contains("scaled"));
+    world.records
+}
+
+/// Returns the records of an app with a spare, whose original is unreachable.
+fn records_of_silent_agents() -> Records {
+    let fields = json!({"unreachableStrategy": "disabled", "mezzo": {"spare": true}});
+    let mut world = World::running(2, &[app("/spared", 1, fields)]);
+    world.cluster.suspect(0, true);
+    world.run(1.0);
+    world.cluster.set_unreachable(0, true);
+    world.run(1.0);
+    world.records.retain(|key, _| key.contains("spared"));
+    world.records
+}
+
+/// Returns the paths of all values, such as `instance/task/state`.
+fn fields(records: &Records) -> BTreeSet<String> {
+    let table = |key: &str| key.split(':').next().unwrap().to_owned();
+    let values = records.iter().map(|(key, value)| (table(key), serde_json::from_slice(value)));
+    let mut pending = Vec::from_iter(values.map(|(table, value)| (table, value.unwrap())));
+    let mut paths = BTreeSet::new();
+    while let Some((path, value)) = pending.pop() {
+        match value {
+            Value::Object(fields) => pending
+                .extend(fields.into_iter().map(|(name, value)| (format!("{path}/{name}"), value))),
+            Value::Array(items) => {
+                pending.extend(items.into_iter().map(|item| (path.clone(), item)))
+            }
+            _ => {}
+        }
+        paths.insert(path);
+    }
+    paths
+}
+
+#[test]
+fn every_stored_field_has_a_sample_and_keeps_its_name() {
+    let records = scenario();
+    if let Some(path) = std::env::var_os("MEZZO_RECORD_TO") {
+        let lines = records.iter().flat_map(|(key, value)| [key.as_bytes(), b"\t", value, b"\n"]);
+        #[expect(clippy::disallowed_methods, reason = "a developer records a sample")]
+        std::fs::write(path, Vec::from_iter(lines).concat()).unwrap();
+    }
+    let written = fields(&records);
+    let sampled = BTreeSet::from_iter(SAMPLES.iter().flat_map(|sample| fields(&parse(sample))));
+    assert_eq!(Vec::from_iter(written.symmetric_difference(&sampled)), Vec::<&String>::new());
+}
+
+#[test]
+fn scheduler_continues_from_each_sample() {
+    for sample in SAMPLES {
+        let mut world = World::new(0);
+        world.records = parse(sample);
+        world.fail_over();
+        world.scheduler.check_invariants().unwrap();
+        assert!(world.scheduler.unreadable_records().is_empty());
+        let status = |name| world.scheduler.status(world.now(), &id(name), |_| true).unwrap();
+        for (name, instances) in
+            [("/canary", 3), ("/node", 2), ("/db", 1), ("/job", 1), ("/pod", 1)]
+        {
+            assert_eq!(status(name).instances.len(), instances, "{name}");
+        }
+        assert_eq!(status("/canary").deployment.unwrap().state, DeploymentState::AwaitingPromotion);
+        assert_eq!(status("/paused").deployment.unwrap().state, DeploymentState::Paused);
+        assert_eq!(status("/shop/web").app.image(), Some("shop/web:2"));
+        assert!(status("/job").next_run_at.is_some());
+    }
+}
+
+#[test]
+fn unreadable_record_holds_only_its_app_until_it_is_readable_or_adopted() {
+    for table in ["version", "workload", "instance", "plan"] {
+        for is_adopted in [false, true] {
+            let canary = json!({"mezzo": {"canary": 1}});
+            let mut world = World::running(2, &[resident("/db", 1), app("/web", 1, canary)]);
+            let volumes = world.volumes("/db");
+            let broken = "{\"newer\": true}".as_bytes();
+            world.put(&[json!({"id": "/db", "mem": 9000})]);
+            world.run(5.0);
+            let is_of_db = |key: &&String| key.contains("db") || table == "plan";
+            let key = world.records.keys().filter(|key| key.starts_with(table)).find(is_of_db);
+            let key = key.unwrap().clone();
+            let tasks = world.ids("/db");
+            let original = world.records.insert(key.clone(), broken.to_vec()).unwrap();
+
+            world.fail_over();
+            world.put(&[json!({"id": "/web", "instances": 2})]);
+            world.run(1000.0);
+            assert_eq!(
+                (world.held(), world.ids("/web").len()),
+                (vec!["/db".to_owned()], 2),
+                "{key}"
+            );
+            assert!(
+                world.explain("/db").contains("is unreadable") && world.records[&key] == broken
+            );
+            assert_eq!(world.checker.published["/db"], tasks.into_iter().collect(), "{key}");
+
+            world.put(&[json!({"id": "/db", "mem": 256})]);
+            match is_adopted {
+                true => world.execute(Command::Adopt(id("/db"))).unwrap(),
+                false => _ = world.records.insert(key.clone(), original),
+            }
+            world.fail_over();
+            world.run(60.0);
+            assert!(
+                world.held().is_empty() && world.scheduler.unreadable_records().is_empty(),
+                "{key}"
+            );
+            assert_eq!(world.volumes("/db"), volumes, "{key}");
+            assert_eq!(
+                world.tasks("/db", |task| task.resources.mem_mb().to_f64()),
+                [256.0],
+                "{key}"
+            );
+            assert_eq!(world.scheduler.volumes(&id("/db")).len(), 1, "{key}");
+        }
+    }
+}

@@ -1,0 +1,256 @@
+//! Restores of the masters from a backup.
+
+use mezzo_apps_core::{Change, Command, Error, Misfit};
+use mezzo_proto::v1::TaskState;
+use mezzo_types::Resources;
+use serde_json::json;
+
+use crate::cluster::ROLE;
+use crate::world::{World, app, id, job, resident, with_volume};
+
+fn all_tasks(world: &World) -> Vec<String> {
+    world.cluster.live_tasks().map(|task| task.id.clone()).collect()
+}
+
+fn adopt(world: &mut World, app: &str) {
+    world.execute(Command::Adopt(id(app))).unwrap();
+    world.run(60.0);
+}
+
+#[test]
+fn restore_starts_and_kills_nothing_and_unchanged_apps_resume() {
+    let names = ["/deleted", "/same", "/scaled", "/updated"];
+    let schedule = job(json!({"schedule": {"cron": "0 * * * *"}}), "exit");
+    let mut world =
+        World::running(2, &[&names.map(|name| app(name, 2, json!({})))[..], &[schedule]].concat());
+    let backup = world.records.clone();
+    world.change(Change::RemoveApp(id("/deleted")));
+    world.put(&[json!({"id": "/scaled", "instances": 3}), json!({"id": "/updated", "cmd": "v2"})]);
+    world.put(&[resident("/new", 1)]);
+    world.run(5.0);
+
+    world.restore(&backup);
+    let before = (all_tasks(&world), world.checker.launches());
+    for _ in 0..2 {
+        world.run(4000.0);
+        assert_eq!((all_tasks(&world), world.checker.launches()), before);
+        assert_eq!(world.held(), ["/deleted", "/job", "/new", "/scaled", "/updated"]);
+        for name in names {
+            assert_eq!(world.checker.published[name], world.ids(name).into_iter().collect());
+        }
+        world.fail_over();
+    }
+    world.cluster.report(&world.ids("/same")[0], TaskState::TaskFailed);
+    world.run(5.0);
+    assert_eq!(world.ids("/same").len(), 2);
+}
+
+#[test]
+fn adoption_replaces_unknown_tasks_in_a_rolling_update() {
+    let mut world = World::new(2);
+    world.cluster.agents[1].free += "ports:[1-9]".parse::<Resources>().unwrap().allocate(ROLE);
+    world.put(&[app("/web", 2, json!({"portDefinitions": [{"protocol": "udp,tcp"}, {}]}))]);
+    world.run(5.0);
+    let backup = world.records.clone();
+    world.put(&[json!({"id": "/web", "cmd": "v2"})]);
+    world.run(5.0);
+    let ports = |world: &World| {
+        let instances = world.scheduler.all_instances();
+        std::collections::BTreeSet::from_iter(instances.map(|instance| instance.task.ports.clone()))
+    };
+    let before = (world.ids("/web"), ports(&world));
+
+    world.restore(&backup);
+    world.put(&[json!({"id": "/web", "cmd": "v2"})]);
+    world.run(60.0);
+    assert_eq!((world.ids("/web"), ports(&world)), before);
+    assert_eq!(
+        world.scheduler.plan_adoption(&id("/web")).unwrap()[1..],
+        ["/web: replace 2 instances with an unknown or earlier configuration, in a rolling update"]
+    );
+    adopt(&mut world, "/web");
+    assert!(world.ids("/web").iter().all(|task| !before.0.contains(task)));
+    assert_eq!(
+        world.tasks("/web", |task| (task.index, task.command == "v2")),
+        [(0, true), (1, true)]
+    );
+    assert_eq!((world.held().len(), world.scheduler.deployments().count()), (0, 0));
+}
+
+#[test]
+fn failed_adoption_keeps_the_unknown_tasks() {
+    let mut world = World::running(1, &[app("/web", 2, json!({"mezzo": {"maxFailures": 1}}))]);
+    let backup = world.records.clone();
+    world.put(&[json!({"id": "/web", "cmd": "v2"})]);
+    world.run(5.0);
+    world.restore(&backup);
+    world.put(&[json!({"id": "/web", "cmd": "crash"})]);
+    world.run(5.0);
+    adopt(&mut world, "/web");
+    assert_eq!(world.commands("/web").iter().filter(|command| *command == "v2").count(), 2);
+}
+
+#[test]
+fn newer_database_waits_for_its_volume_whether_or_not_its_task_runs() {
+    for is_running in [true, false] {
+        let mut world = World::running(2, &[app("/web", 1, json!({}))]);
+        let backup = world.records.clone();
+        world.put(&[resident("/db", 1)]);
+        world.run(5.0);
+        let before = world.volumes("/db");
+        world.put(&[json!({"id": "/db", "instances": u32::from(is_running)})]);
+        world.run(5.0);
+
+        world.cluster.set_unreachable(before[0].0, true);
+        world.restore(&backup);
+        world.put(&[resident("/db", 1)]);
+        world.run(100.0);
+        world.cluster.set_unreachable(before[0].0, false);
+        world.run(20.0);
+        if is_running {
+            adopt(&mut world, "/db");
+        }
+        world.run(5.0);
+        assert_eq!(world.volumes("/db"), before);
+    }
+}
+
+#[test]
+fn app_with_other_volumes_cannot_adopt_a_task_and_keeps_its_data_when_it_is_removed() {
+    let mut world = World::running(1, &[app("/db", 0, json!({}))]);
+    let backup = world.records.clone();
+    world.change(Change::RemoveApp(id("/db")));
+    world.put(&[resident("/db", 1)]);
+    world.run(5.0);
+    world.restore(&backup);
+    world.run(5.0);
+    let refusal = world.execute(Command::Adopt(id("/db")));
+    assert!(matches!(refusal, Err(Error::NotAdoptable(_, Misfit::Volumes))), "{refusal:?}");
+    world.change(Change::RemoveApp(id("/db")));
+    world.run(60.0);
+    assert_eq!((all_tasks(&world).len(), world.scheduler.volumes(&id("/db")).len()), (0, 1));
+}
+
+#[test]
+fn task_on_a_late_agent_runs_until_a_user_removes_it() {
+    let mut world = World::running(1, &[app("/web", 0, json!({}))]);
+    let backup = world.records.clone();
+    world.put(&[app("/new", 1, json!({}))]);
+    world.run(5.0);
+    world.cluster.set_unreachable(0, true);
+    world.restore(&backup);
+    world.run(100_000.0);
+    world.cluster.set_unreachable(0, false);
+    world.run(60.0);
+    assert_eq!((world.held(), all_tasks(&world).len()), (vec!["/new".to_owned()], 1));
+    world.execute(Command::Discard(id("/new"))).unwrap();
+    world.run(60.0);
+    assert_eq!((world.held().len(), all_tasks(&world).len()), (0, 0));
+}
+
+#[test]
+fn tasks_that_were_given_up_after_the_restore_are_killed() {
+    let mut world = World::running(2, &[app("/old", 2, json!({}))]);
+    world.restore(&world.records.clone());
+    world.put(&[app("/new", 2, json!({}))]);
+    world.run(5.0);
+    world.cluster.set_unreachable(0, true);
+    world.run(5.0);
+    for name in ["/old", "/new"] {
+        world.change(Change::Restart(vec![id(name)]));
+    }
+    world.run(5.0);
+    world.fail_over();
+    world.cluster.set_unreachable(0, false);
+    world.run(60.0);
+    assert_eq!((world.held().len(), all_tasks(&world).len()), (0, 4));
+}
+
+#[test]
+fn user_chooses_between_two_databases_with_the_same_index() {
+    let mut world = World::running(2, &[app("/web", 0, json!({}))]);
+    let backup = world.records.clone();
+    world.put(&[resident("/db", 1)]);
+    world.run(5.0);
+    let before = world.volumes("/db");
+    let task = world.ids("/db").remove(0);
+    world.cluster.set_unreachable(before[0].0, true);
+    world.restore(&backup);
+    world.checker.wiped.push("db.".to_owned());
+    world.put(&[resident("/db", 1)]);
+    world.run(700.0);
+    world.cluster.set_unreachable(before[0].0, false);
+    world.run(60.0);
+    let refusal = world.execute(Command::Adopt(id("/db")));
+    assert!(matches!(refusal, Err(Error::NotAdoptable(_, Misfit::Rivals(_)))), "{refusal:?}");
+
+    let empty = world.ids("/db").into_iter().find(|other| *other != task).unwrap();
+    world.cluster.report(&empty, TaskState::TaskKilled);
+    world.run(1.0);
+    adopt(&mut world, "/db");
+    assert_eq!((world.volumes("/db"), world.scheduler.volumes(&id("/db")).len()), (before, 2));
+}
+
+#[test]
+fn database_that_grew_after_the_backup_needs_no_further_room() {
+    let mut world = World::running(1, &[resident("/db", 1)]);
+    let backup = world.records.clone();
+    let larger = [json!({"id": "/db", "mem": 6000, "container": with_volume(800)})];
+    world.put(&larger);
+    world.run(20.0);
+    world.restore(&backup);
+    world.run(1.0);
+    world.put(&larger);
+    adopt(&mut world, "/db");
+    assert_eq!(world.explain("/db"), "1 of 1 instance ready");
+}
+
+#[test]
+fn adoption_promotes_no_canary_and_keeps_the_rollback() {
+    let mut world = World::running(2, &[app("/web", 3, json!({"mezzo": {"canary": 1}}))]);
+    world.put(&[json!({"id": "/web", "cmd": "bad"})]);
+    world.run(5.0);
+    let backup = world.records.clone();
+    world.cluster.report(&world.ids("/web")[3], TaskState::TaskFailed);
+    world.run(5.0);
+    world.restore(&backup);
+    world.run(5.0);
+    adopt(&mut world, "/web");
+    assert_eq!(world.commands("/web"), ["bad", "v1", "v1", "v1"]);
+    world.change(Change::RollBackApp(id("/web"), None));
+    world.run(5.0);
+    assert_eq!(world.commands("/web"), ["v1"; 3]);
+}
+
+#[test]
+fn stopping_a_held_job_kills_its_unknown_tasks() {
+    let mut world = World::running(1, &[job(json!({"schedule": {"cron": "0 0 1 6 *"}}), "v1")]);
+    let backup = world.records.clone();
+    world.execute(Command::StartRun(id("/job"))).unwrap();
+    world.run(5.0);
+    world.restore(&backup);
+    world.run(5.0);
+    world.execute(Command::StopRuns(id("/job"))).unwrap();
+    world.run(5.0);
+    adopt(&mut world, "/job");
+    assert!(all_tasks(&world).is_empty());
+}
+
+#[test]
+fn tasks_of_a_returning_agent_get_requests_within_seconds() {
+    let mut world = World::running(1, &[app("/web", 1, json!({}))]);
+    let backup = world.records.clone();
+    world.change(Change::Restart(vec![id("/web")]));
+    world.run(5.0);
+    // The master knows no task before the agent has registered, and does not announce the tasks afterwards.
+    let tasks = std::mem::take(&mut world.cluster.tasks);
+    world.restore(&backup);
+    world.run(3.0);
+    world.cluster.tasks = tasks;
+    world.run(2.0);
+    assert_eq!(world.checker.published["/web"].len(), 1);
+    assert!(matches!(
+        world.try_change(Change::Restart(vec![id("/web")]), true),
+        Err(Error::Held(_))
+    ));
+}

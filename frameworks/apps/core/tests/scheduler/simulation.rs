@@ -1,0 +1,286 @@
+//! Random requests and faults. `MEZZO_SIM_SEED=N` runs only the seed N, and prints its messages.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use mezzo_apps_core::{Action, Change, Command, Config};
+use mezzo_apps_model::api::RunState;
+use mezzo_apps_model::{App, Definitions};
+use mezzo_proto::v1::TaskState;
+use serde_json::{Value, json};
+
+use crate::requests::{BROKEN, TOO_LARGE, User, give_up_volumes};
+use crate::world::{Records, World, app, id, job, resident, with_volume};
+
+const AGENTS: usize = 3;
+const ACTIONS: usize = 16;
+
+#[test]
+fn promises_hold_for_seeds_0_to_99() {
+    simulate_all(0..100);
+}
+
+/// Part of the suite `seeds`.
+mod thousand_seeds {
+    #[test]
+    fn promises_hold_for_seeds_0_to_499() {
+        super::simulate_all(0..500);
+    }
+
+    #[test]
+    fn promises_hold_for_seeds_500_to_999() {
+        super::simulate_all(500..1000);
+    }
+}
+
+#[test]
+fn same_seed_gives_same_records() {
+    assert_eq!(simulate(7).records, simulate(7).records);
+}
+
+fn simulate_all(seeds: Range<u64>) {
+    let chosen = chosen_seed().map(|seed| seed..seed + 1);
+    let fails = |seed: &u64| std::panic::catch_unwind(|| simulate(*seed)).is_err();
+    let failed = Vec::from_iter(chosen.unwrap_or(seeds).filter(fails).take(3));
+    assert!(failed.is_empty(), "the seeds {failed:?} failed; repeat one with MEZZO_SIM_SEED=N");
+}
+
+fn chosen_seed() -> Option<u64> {
+    std::env::var_os("MEZZO_SIM_SEED")?.to_str()?.parse().ok()
+}
+
+fn simulate(seed: u64) -> World {
+    // Small limits exercise the write-ahead log and the pruning of versions.
+    let config = Config { batch_bytes_max: 3000, versions_max: 2, ..Config::default() };
+    let mut world = World::with(AGENTS, seed, config);
+    world.is_traced = chosen_seed().is_some();
+    let apps = apps(&mut world);
+    let mut user = User::default();
+    user.put(&mut world, &apps);
+    let head_start = pick(&mut world, &[0.0, 3.0, 3.0]);
+    world.run(head_start);
+    let mut backup = None;
+    let backup_at = world.below(4 * ACTIONS);
+    for action in 0..ACTIONS {
+        if action == backup_at {
+            backup = Some(world.records.clone());
+        }
+        if seed.is_multiple_of(3) {
+            _ = world.execute(Command::Rebalance(id("/web")));
+        }
+        if world.below(2) == 0 {
+            user.request(&mut world, &apps)
+        } else {
+            fault(&mut world)
+        }
+        // The next action often meets messages that are still on their way.
+        let end_ms = world.cluster.now_ms + pick(&mut world, &[500, 2000, 8000]);
+        for _ in 0..pick(&mut world, &[2, 5, 15, 60]) {
+            world.step(end_ms);
+        }
+    }
+    user.check(&world);
+    heal(&mut world);
+    check_final_state(&world);
+    if let Some(backup) = backup.filter(|records| records.contains_key("framework:ids")) {
+        check_restore(&mut world, &backup);
+    }
+    check_stop_and_start(&mut world);
+    world
+}
+
+/// Scales the app with volumes to another number of instances, and back.
+fn check_stop_and_start(world: &mut World) {
+    let Some(app) = world.scheduler.catalog().app(&id("/db")).cloned() else { return };
+    let before = world.volumes("/db");
+
+    let detour = pick(world, &[0, app.instances + 1]);
+    for count in [detour, app.instances] {
+        world.put(&[json!({"id": "/db", "instances": count})]);
+        world.run(30.0);
+    }
+    assert_eq!(world.volumes("/db"), before, "same-volumes: through {detour} instances");
+}
+
+/// Restores the masters, and then applies the latest definitions and adopts the tasks, as an operator would.
+fn check_restore(world: &mut World, backup: &Records) {
+    let tasks =
+        |world: &World| Vec::from_iter(world.cluster.live_tasks().map(|task| task.id.clone()));
+    let latest: Vec<App> =
+        world.scheduler.catalog().apps(&id("/")).map(|app| App::clone(app)).collect();
+    let before = tasks(world);
+    world.restore(backup);
+    world.run(50.0);
+    assert_eq!(tasks(world), before, "restore-kills-nothing");
+
+    let names = BTreeSet::from_iter(latest.iter().map(|app| app.id.clone()));
+    world.change(Change::Define(Definitions { apps: latest, ..Definitions::default() }));
+    for app in Vec::from_iter(world.scheduler.catalog().apps(&id("/")).cloned()) {
+        if !names.contains(&app.id) {
+            give_up_volumes(world, &app.id);
+            world.change(Change::RemoveApp(app.id.clone()));
+        } else if world.scheduler.is_held(&app.id) {
+            world.execute(Command::Adopt(app.id.clone())).unwrap();
+        }
+    }
+    // An instance waits for its volume even if that was wiped after the backup.
+    let resources = format!("{:?}", world.cluster.state());
+    let mut wiped =
+        Vec::from_iter(world.scheduler.reservations(&id("/db")).map(|idle| idle.id.to_string()));
+    wiped.retain(|instance| !resources.contains(instance));
+    for instance in &wiped {
+        world.kill(instance, true).unwrap();
+    }
+    heal(world);
+    check_final_state(world);
+}
+
+pub fn pick<T: Clone>(world: &mut World, choices: &[T]) -> T {
+    choices[world.below(choices.len())].clone()
+}
+
+/// Returns `/web`, followed by an app of another kind.
+fn apps(world: &mut World) -> [Value; 2] {
+    let other = match world.below(4) {
+        0 => app("/node", 1, json!({"mezzo": {"instances": "every"}})),
+        1 => job(json!({"completions": 3, "parallelism": 2, "retries": 1}), "exit"),
+        2 => resident("/db", 2),
+        _ => {
+            let settings = json!({"progressDeadline": 5, "maxFailures": 2});
+            app("/db", 2, json!({"container": with_volume(10), "mezzo": settings}))
+        }
+    };
+    let patient = json!({"inactiveAfterSeconds": 1, "expungeAfterSeconds": 10});
+    let fields = json!({
+        "dependencies": [other["id"]],
+        "constraints": pick(world, &[json!([]), json!([]), json!([["rack", "GROUP_BY", "2"]])]),
+        "upgradeStrategy": {
+            "minimumHealthCapacity": pick(world, &[0.0, 0.5, 1.0, 1.0]),
+            "maximumOverCapacity": pick(world, &[0.0, 0.5, 1.0]),
+        },
+        "unreachableStrategy": pick(world, &[json!({}), json!({}), patient, json!("disabled")]),
+        "mezzo": pick(world, &[
+            json!({}),
+            json!({"progressDeadline": 5, "minHealthyTime": 1, "preStop": {"wait": 2}}),
+            json!({"maxFailures": 2, "onFailure": "pause"}),
+            json!({"canary": 1, "spare": true}),
+            json!({"resizeInPlace": true, "minHealthyTime": 1, "maxFailures": 2}),
+            json!({"canary": 2, "promote": "auto", "maxFailures": 2}),
+        ]),
+    });
+    [app("/web", 3, fields), other]
+}
+
+fn fault(world: &mut World) {
+    let agent = world.below(AGENTS);
+    match world.below(14) {
+        0 | 1 => world.cluster.set_unreachable(agent, !world.cluster.agents[agent].is_unreachable),
+        2 => world.cluster.set_draining(agent, !world.cluster.agents[agent].is_draining),
+        3 => world.cluster.rejoin(agent),
+        4 | 5 => world.crash_after = Some(world.below(12)),
+        6 => {
+            world.calls.retain(|call| call.kill.is_none() && call.reconcile.is_none());
+            for accept in world.calls.iter_mut().flat_map(|call| &mut call.accept) {
+                accept.operations.clear();
+            }
+        }
+        7 => {
+            if let Some(task) = random_task(world) {
+                world.cluster.report(&task, TaskState::TaskFailed);
+            }
+        }
+        8 => {
+            let Some(task) = random_task(world) else { return };
+            // An unhealthy task recovers at its next step.
+            let sick = world.cluster.tasks.get_mut(&task).unwrap();
+            if sick.next_step_ms.is_none() {
+                sick.status.healthy = Some(false);
+                sick.next_step_ms = Some(world.cluster.now_ms + 3000);
+                world.cluster.report(&task, TaskState::TaskRunning);
+            }
+        }
+        9..=11 if world.cluster.agents[agent].is_silent() => world.cluster.trust(agent),
+        9..=11 => {
+            let spares_allowed = world.below(4) > 0;
+            world.cluster.suspect(agent, spares_allowed);
+        }
+        12 => world.cluster.set_shutting_down(agent, !world.cluster.agents[agent].is_shutting_down),
+        _ => world.reconnect(),
+    }
+    // The news of a fault can be lost too.
+    if world.below(6) == 0 {
+        world.reconnect();
+    }
+}
+
+pub fn random_task(world: &mut World) -> Option<String> {
+    let tasks = Vec::from_iter(world.cluster.live_tasks().map(|task| task.id.clone()));
+    if tasks.is_empty() { None } else { Some(pick(world, &tasks)) }
+}
+
+/// Ends the faults, and makes the deployments satisfiable: replaces broken commands and sizes, and promotes canaries.
+fn heal(world: &mut World) {
+    world.crash_after = None;
+    for agent in 0..AGENTS {
+        world.cluster.set_draining(agent, false);
+        world.cluster.set_shutting_down(agent, false);
+        world.cluster.trust(agent);
+        if world.cluster.agents[agent].is_unreachable {
+            world.cluster.set_unreachable(agent, false);
+        }
+    }
+    for seconds in [30.0, 30.0, 60.0] {
+        for app in Vec::from_iter(world.scheduler.catalog().apps(&id("/")).cloned()) {
+            let mut repair = json!({"id": app.id, "mem": app.mem.min(512.0)});
+            if BROKEN.contains(&app.cmd.as_deref().unwrap()) {
+                repair["cmd"] = json!("repaired");
+            }
+            if app.persistent_volumes().any(|(_, volume)| volume.size == u64::from(TOO_LARGE)) {
+                repair["container"] = with_volume(50);
+            }
+            world.put(&[repair]);
+            _ = world.execute(Command::Promote(app.id.clone()));
+        }
+        world.run(seconds);
+    }
+}
+
+fn check_final_state(world: &World) {
+    let running = Vec::from_iter(
+        world.scheduler.deployments().map(|running| &running.plan().steps[running.step()]),
+    );
+    let explain = |step: &&Vec<Action>| world.explain(step[0].app.as_str());
+    assert!(
+        running.is_empty(),
+        "deployments-end: {:?}",
+        Vec::from_iter(running.iter().map(explain))
+    );
+    let mut total = 0;
+    for app in world.scheduler.catalog().apps(&id("/")) {
+        let is_per_agent = app.mezzo.instances.is_some() && app.instances > 0;
+        let name = app.id.as_str();
+        let count = if is_per_agent { AGENTS } else { app.instances as usize };
+        let expected = vec![app.cmd.clone().unwrap(); count];
+        assert_eq!(
+            world.commands(name),
+            expected,
+            "exact-instances: {name}: {}",
+            world.explain(name)
+        );
+        let places =
+            world.tasks(name, |task| if is_per_agent { task.agent } else { task.index as usize });
+        assert_eq!(BTreeSet::from_iter(places).len(), count, "exact-instances: {name} has doubles");
+        assert_eq!(world.checker.published[name], BTreeSet::from_iter(world.ids(name)));
+        assert!(world.scheduler.runs(&app.id).iter().all(|run| run.state != RunState::Active));
+        for volume in world.tasks(name, |task| task.resources.persistent_volumes()) {
+            let defined: u64 = app.persistent_volumes().map(|(_, volume)| volume.size).sum();
+            assert!(volume.disk_mb().to_f64() >= defined as f64, "exact-size: {name}");
+        }
+        total += count;
+    }
+    let unused = format!("{:?}", Vec::from_iter(world.cluster.unused_reservations().iter()));
+    for instance in world.scheduler.all_instances() {
+        assert!(!unused.contains(&instance.id.to_string()), "exact-size: {unused}");
+    }
+    assert_eq!(world.cluster.live_tasks().count(), total, "exact-instances: tasks without an app");
+}

@@ -1,0 +1,391 @@
+//! The scheduler's shell and its users, in virtual time.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt::Debug;
+use std::sync::Arc;
+use std::time::Duration;
+
+use mezzo_apps_core::{
+    Change, Command, Config, Effect, Error, Event, FoundSecrets, Goal, Input, InstanceId, Plan,
+    Scheduler,
+};
+use mezzo_apps_model::api::DeploymentState;
+use mezzo_apps_model::{Definitions, Parser, PathId, Settings};
+use mezzo_proto::v1::TaskState;
+use mezzo_proto::v1::scheduler::Call;
+use mezzo_types::{IdSource, Now};
+use serde_json::{Value, json};
+
+use crate::autoscaling::Load;
+use crate::checker::Checker;
+use crate::cluster::{Cluster, ROLE};
+use crate::task::Task;
+
+/// 2027-01-01T00:00:00Z.
+pub const START: Now = Now { mono_ns: 0, unix_ns: 1_798_761_600_000_000_000 };
+/// More steps in one call of [`World::run`] mean that the scheduler is in a loop.
+const STEPS_MAX: usize = 100_000;
+
+pub type Records = BTreeMap<String, Vec<u8>>;
+
+pub fn id(text: &str) -> PathId {
+    text.parse().unwrap()
+}
+
+/// Returns the definition of an app with a health check, plus `fields`.
+pub fn app(id: &str, instances: u32, fields: Value) -> Value {
+    let mut app = json!({
+        "id": id, "instances": instances, "cmd": "v1", "portDefinitions": [],
+        "healthChecks": [{"protocol": "COMMAND", "command": {"value": "true"}}],
+    });
+    app.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+    app
+}
+
+pub fn resident(id: &str, instances: u32) -> Value {
+    app(id, instances, json!({"container": with_volume(10)}))
+}
+
+/// Returns the field `container` with one persistent volume.
+pub fn with_volume(size_mb: u32) -> Value {
+    let volume = json!({"containerPath": "data", "mode": "RW", "persistent": {"size": size_mb}});
+    json!({"type": "MESOS", "volumes": [volume]})
+}
+
+pub fn job(settings: Value, command: &str) -> Value {
+    json!({"id": "/job", "cmd": command, "portDefinitions": [], "mezzo": {"job": settings}})
+}
+
+pub struct World {
+    pub scheduler: Scheduler,
+    pub cluster: Cluster,
+    pub checker: Checker,
+    pub load: Load,
+    pub records: Records,
+    pub written_bytes: usize,
+    pub events: Vec<Event>,
+    /// Calls on their way to the master.
+    pub calls: VecDeque<Call>,
+    /// Number of effects after which the scheduler crashes.
+    pub crash_after: Option<usize>,
+    /// Highest number of simultaneous tasks.
+    pub peak_tasks: usize,
+    /// Time by which the scheduler's wall clock is ahead.
+    pub clock_error: Duration,
+    /// True if all inputs and calls are printed.
+    pub is_traced: bool,
+    /// The settings of the next leader.
+    pub config: Config,
+    pub secrets: FoundSecrets,
+    random: IdSource,
+}
+
+impl World {
+    pub fn new(agents: usize) -> World {
+        World::with(agents, 0, Config::default())
+    }
+
+    pub fn with(agents: usize, seed: u64, config: Config) -> World {
+        let config = Config { default_role: ROLE.to_owned(), ..config };
+        let mut world = World {
+            scheduler: Scheduler::restore(config.clone(), START, [seed, 1], [], false).unwrap(),
+            cluster: Cluster::default(),
+            checker: Checker::default(),
+            load: Load::default(),
+            records: BTreeMap::new(),
+            written_bytes: 0,
+            events: Vec::new(),
+            calls: VecDeque::new(),
+            crash_after: None,
+            peak_tasks: 0,
+            clock_error: Duration::ZERO,
+            is_traced: false,
+            config,
+            secrets: FoundSecrets { agents_may_resolve: true, ..FoundSecrets::default() },
+            random: IdSource::new([seed, 2]),
+        };
+        for _ in 0..agents {
+            world.cluster.add_agent();
+        }
+        world.reconnect();
+        world.run(0.0);
+        world
+    }
+
+    /// Returns a world in which the apps have been deployed.
+    pub fn running(agents: usize, apps: &[Value]) -> World {
+        let mut world = World::new(agents);
+        let plan = world.put(apps);
+        world.run(5.0);
+        assert_eq!(world.state(&plan), DeploymentState::Succeeded);
+        world
+    }
+
+    pub fn now(&self) -> Now {
+        let mut now = START.advanced(Duration::from_millis(self.cluster.now_ms));
+        now.unix_ns += self.clock_error.as_nanos() as i64;
+        now
+    }
+
+    pub fn below(&mut self, bound: usize) -> usize {
+        (self.random.next_u64() % bound as u64) as usize
+    }
+
+    /// Returns the change that creates the apps, or updates the given fields.
+    pub fn define(&self, apps: &[Value]) -> Change {
+        let settings = Settings { default_role: ROLE.to_owned(), ..Settings::default() };
+        let parser = Parser::new(&settings, &self.scheduler);
+        let apps = apps.iter().map(|app| parser.update(None, app.clone()).unwrap()).collect();
+        Change::Define(Definitions { apps, ..Definitions::default() })
+    }
+
+    /// Adds the latest version of a secret to the masters' store.
+    pub fn set_secret(&mut self, role: &str, name: &str, version: u64) {
+        for reference in [name.to_owned(), format!("{name}@{version}")] {
+            self.secrets.versions.insert((role.to_owned(), reference), version);
+        }
+    }
+
+    pub fn try_change(&mut self, change: Change, force: bool) -> Result<Arc<Plan>, Error> {
+        self.trace(&change);
+        let mut plan = self.scheduler.plan(self.now(), change)?;
+        let query = plan.secret_query();
+        let mut found = self.secrets.clone();
+        found
+            .versions
+            .retain(|(role, name), _| query.get(role).is_some_and(|asked| asked.contains(name)));
+        plan.pin_secrets(&found)?;
+        let result = self.scheduler.deploy(self.now(), plan, force);
+        self.finish_round();
+        result
+    }
+
+    pub fn change(&mut self, change: Change) -> Arc<Plan> {
+        self.try_change(change, true).unwrap()
+    }
+
+    pub fn put(&mut self, apps: &[Value]) -> Arc<Plan> {
+        self.change(self.define(apps))
+    }
+
+    pub fn execute(&mut self, command: Command) -> Result<(), Error> {
+        self.trace(&command);
+        let result = self.scheduler.execute(self.now(), command);
+        self.finish_round();
+        result
+    }
+
+    pub fn kill(&mut self, task: &str, wipe: bool) -> Result<(), Error> {
+        let instance = InstanceId::parse(task).unwrap();
+        if let Some(found) = self.scheduler.instance(&instance) {
+            self.checker.killed.push(found.task_id().to_string());
+        }
+        if wipe {
+            self.checker.wiped.push(instance.to_string());
+        }
+        self.execute(Command::Kill { instances: vec![instance], wipe })
+    }
+
+    pub fn state(&self, plan: &Plan) -> DeploymentState {
+        self.scheduler.deployment_status(plan.id).unwrap().state
+    }
+
+    pub fn explain(&self, app: &str) -> String {
+        self.scheduler.explain(self.now(), &id(app), |_| true).unwrap().summary
+    }
+
+    /// Returns a property of each of the app's live tasks in the cluster, by index.
+    pub fn tasks<T>(&self, app: &str, property: impl Fn(Task) -> T) -> Vec<T> {
+        let mut tasks =
+            Vec::from_iter(self.cluster.live_tasks().filter(|task| task.app == app).cloned());
+        tasks.sort_by_key(|task| (task.index, task.command.clone()));
+        tasks.into_iter().map(property).collect()
+    }
+
+    pub fn ids(&self, app: &str) -> Vec<String> {
+        self.tasks(app, |task| task.id)
+    }
+
+    pub fn commands(&self, app: &str) -> Vec<String> {
+        self.tasks(app, |task| task.command)
+    }
+
+    /// Returns the agent and the volume of each of the app's live tasks.
+    pub fn volumes(&self, app: &str) -> Vec<(usize, String)> {
+        self.tasks(app, |task| (task.agent, task.volume().unwrap().to_owned()))
+    }
+
+    pub fn held(&self) -> Vec<String> {
+        self.scheduler.held().map(|held| held.id.to_string()).collect()
+    }
+
+    /// Reports the result of a health check.
+    pub fn probe(&mut self, task: &str, is_healthy: bool) {
+        self.cluster.tasks.get_mut(task).unwrap().status.healthy = Some(is_healthy);
+        self.cluster.report(task, TaskState::TaskRunning);
+    }
+
+    /// Breaks the stream, as a failover of the master does.
+    pub fn reconnect(&mut self) {
+        self.calls.clear();
+        self.cluster.subscribe("framework");
+        self.deliver(Input::Disconnected);
+    }
+
+    /// Replaces the scheduler with a new leader.
+    pub fn fail_over(&mut self) {
+        self.start_leader(false);
+    }
+
+    /// Restores the masters from a backup with these records.
+    pub fn restore(&mut self, backup: &Records) {
+        self.records = backup.clone();
+        self.checker.forget_task_ids(&self.cluster);
+        self.start_leader(true);
+    }
+
+    fn start_leader(&mut self, from_backup: bool) {
+        self.trace(&if from_backup { "restore" } else { "failover" });
+        let seed = [self.random.next_u64(), self.random.next_u64()];
+        let config = self.config.clone();
+        let records = self.records.clone();
+        self.scheduler =
+            Scheduler::restore(config, self.now(), seed, records, from_backup).unwrap();
+        self.checker.published.clear();
+        self.reconnect();
+    }
+
+    pub fn run(&mut self, seconds: f64) {
+        let end_ms = self.cluster.now_ms + (seconds * 1000.0) as u64;
+        assert!((0..STEPS_MAX).any(|_| !self.step(end_ms)), "the scheduler does not come to rest");
+        self.scheduler.check_invariants().unwrap();
+    }
+
+    /// Delivers one message, or moves to the next deadline. Returns false if nothing is left to do until `end_ms`.
+    pub fn step(&mut self, end_ms: u64) -> bool {
+        if self.calls.is_empty() {
+            self.cluster.allocate();
+        }
+        if (self.cluster.events.is_empty() || self.below(2) == 0)
+            && let Some(call) = self.calls.pop_front()
+        {
+            let is_accept = call.accept.is_some();
+            self.cluster.call(call);
+            if is_accept {
+                self.peak_tasks = self.peak_tasks.max(self.cluster.live_tasks().count());
+            }
+        } else if let Some(input) = self.cluster.events.pop_front() {
+            self.deliver(input);
+        } else if self.cluster.now_ms < end_ms {
+            let timeout =
+                self.scheduler.poll_timeout().map(|deadline| deadline.div_ceil(1_000_000));
+            let next =
+                timeout.into_iter().chain(self.cluster.next_deadline_ms()).fold(end_ms, u64::min);
+            self.cluster.advance_to(next);
+            if timeout == Some(next) {
+                self.scheduler.handle_timeout(self.now());
+                self.finish_round();
+            }
+        } else {
+            return false;
+        }
+        true
+    }
+
+    fn trace(&self, message: &impl Debug) {
+        if self.is_traced {
+            eprintln!("{} ms: {message:?}", self.cluster.now_ms);
+        }
+    }
+
+    pub fn deliver(&mut self, input: Input) {
+        self.handle(input);
+        self.request_offers();
+        self.finish_round();
+    }
+
+    fn handle(&mut self, input: Input) {
+        self.trace(&input);
+        self.checker.input(&input);
+        self.scheduler.handle(self.now(), input);
+    }
+
+    /// Sends an early REVIVE. Its offers join the round only if no other message is on its way.
+    fn request_offers(&mut self) {
+        let Some(revive) = self.scheduler.take_early_revive() else { return };
+        self.trace(&revive);
+        if !self.calls.is_empty() || !self.cluster.events.is_empty() {
+            return self.calls.push_back(revive);
+        }
+        self.cluster.call(revive);
+        self.cluster.allocate();
+        if let Some(offers) = self.cluster.events.pop_front() {
+            self.handle(offers);
+        }
+    }
+
+    fn finish_round(&mut self) {
+        while let Some(effect) = self.scheduler.poll_effect() {
+            if self.crash_after.take_if(|count| *count == 0).is_some() {
+                return self.fail_over();
+            }
+            self.crash_after = self.crash_after.map(|count| count - 1);
+            self.carry_out(effect);
+        }
+    }
+
+    fn carry_out(&mut self, effect: Effect) {
+        match effect {
+            Effect::Persist(batch) => {
+                let bytes: usize = batch.iter().flat_map(|(_, value)| value).map(Vec::len).sum();
+                assert!(bytes <= self.config.batch_bytes_max);
+                self.written_bytes += bytes;
+                for (key, value) in batch {
+                    self.records.remove(&key);
+                    self.records.extend(value.map(|value| (key, value)));
+                }
+            }
+            Effect::Call(call) => {
+                self.trace(&call);
+                self.checker.call(&call, &self.cluster);
+                self.calls.push_back(call);
+            }
+            Effect::Roles { suppressed, .. } => self.cluster.is_suppressed = !suppressed.is_empty(),
+            Effect::EndpointsChanged(app) | Effect::EndpointsEnded(app) => {
+                let definition = self.scheduler.catalog().app(&app).map(Arc::as_ref);
+                self.checker.definition(app.as_str(), definition, true);
+                let routed = self.scheduler.instances(&app).filter(|instance| instance.is_routed());
+                self.checker.publish(
+                    app.as_str(),
+                    routed.map(|instance| instance.task_id().to_string()).collect(),
+                );
+                let (stopping, staying): (Vec<_>, Vec<_>) =
+                    self.scheduler.instances(&app).partition(|instance| instance.task.stopping);
+                let staying =
+                    Vec::from_iter(staying.iter().map(|other| other.task_id().to_string()));
+                for instance in stopping.iter().filter(|instance| instance.goal == Goal::Running) {
+                    self.checker.replace(instance.task_id().as_str(), &staying);
+                }
+            }
+            Effect::TakeInventory => self.deliver(Input::Inventory(Box::new(self.cluster.state()))),
+            Effect::ReadQuotas => self.deliver(Input::Quotas(self.cluster.quotas())),
+            Effect::ReadRequests(app) => {
+                let load = self.load.read_requests(&self.cluster);
+                self.deliver(Input::Requests(app, load));
+            }
+            Effect::ReadUsage(_) => {
+                let routed = self.checker.published.get("/web").cloned().unwrap_or_default();
+                let usage = self.load.read_usage(&self.cluster, &routed);
+                self.cluster.events.push_back(Input::Usage(usage));
+            }
+            Effect::Event(event) => {
+                if let Event::DeploymentSucceeded(plan) = &event {
+                    for (app, transition) in &plan.apps {
+                        self.checker.definition(app.as_str(), transition.new.as_deref(), false);
+                    }
+                }
+                self.events.push(event);
+            }
+        }
+    }
+}

@@ -1,0 +1,174 @@
+//! The leader's REST API: `/v2` of Marathon 1.10, and `/mezzo/v1`.
+//!
+//! A handler is a plain function of the state and the request. Every change of a definition passes through
+//! `changes`, which checks the caller's permissions for each app that the change would touch.
+
+mod acme;
+mod apps;
+mod call;
+mod certificates;
+mod changes;
+mod deployments;
+mod domains;
+mod error;
+mod explain;
+mod groups;
+mod holds;
+mod info;
+mod native;
+mod network;
+mod permissions;
+mod pods;
+pub(crate) mod response;
+mod routes;
+mod secrets;
+pub(crate) mod selector;
+mod streams;
+mod table;
+mod tasks;
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use axum::extract::Request;
+use axum::response::{IntoResponse, Response};
+use mezzo_access::{AuditGuard, Caller};
+use mezzo_apps_core::Error;
+use mezzo_authorization::Action;
+use mezzo_scheduler_shell::{Api, DispatchError};
+use mezzo_telemetry::Metrics;
+
+use self::call::Call;
+pub(crate) use self::error::ApiError;
+pub(crate) use self::permissions::Permissions;
+use self::secrets::Lookup;
+use self::table::Handler;
+use crate::leader::{Handle, State};
+use crate::master_hosts;
+use crate::server::Node;
+
+/// Maximum number of times that one request asks for the versions of secrets, or for certificates.
+const LOOKUPS_MAX: usize = 4;
+
+pub(crate) type Reply = Result<Response, ApiError>;
+
+impl Api for Node {
+    type State = State;
+
+    async fn answer(
+        &self,
+        leader: &Handle,
+        caller: Caller,
+        ip: Option<IpAddr>,
+        request: Request,
+    ) -> Response {
+        let reply = answer(self, leader, caller, ip, request).await;
+        ([("x-marathon-leader", self.replica.url())], reply).into_response()
+    }
+
+    fn metrics(&self) -> &Metrics {
+        &self.metrics.registry
+    }
+
+    fn metrics_json(&self) -> String {
+        self.metrics.to_json().to_string()
+    }
+
+    fn observe(&self, state: Option<&State>) {
+        self.metrics.observe(state.map(|state| &state.core));
+        let statuses = state.map(|state| state.certificates.statuses(state.now().into(), |_| true));
+        self.metrics.observe_certificates(&statuses.unwrap_or_default());
+    }
+}
+
+async fn answer(
+    node: &Node,
+    leader: &Handle,
+    caller: Caller,
+    ip: Option<IpAddr>,
+    request: Request,
+) -> Reply {
+    let (head, body) = request.into_parts();
+    let (handler, captures) = table::find(&head.method, head.uri.path())?;
+    let mut call = Call::new(caller, ip, &head, captures);
+    match handler {
+        Handler::Read(read) => leader.read(move |state| read(state, &call)).await?,
+        Handler::Stream(open) => leader.in_round(move |state| open(state, &call)).await?,
+        Handler::Routed(read) => {
+            let response = leader.read(move |state| read(state, &call)).await??;
+            node.routers.catch_up().await;
+            Ok(response)
+        }
+        Handler::Report => routes::report(node, leader, call, &head.headers, body).await,
+        Handler::Network => network::status(leader, call).await,
+        Handler::Explain => explain::explain(leader, call).await,
+        Handler::Write(change) => {
+            let audit = AuditGuard::new(&call.caller, format!("{} {}", head.method, head.uri));
+            let writing = async {
+                // Spend no memory on the body of a caller that may change nothing.
+                call.caller.acls().check_each(call.caller.name(), Action::ManageApps, [])?;
+                let masters = node.master_hosts.get(&leader.master).await;
+                call.read_body(node, &head.headers, body).await?;
+                write(leader, call, masters, change).await
+            };
+            let reply = writing.await;
+            // Dropping the guard logs that the outcome is unknown.
+            if !matches!(&reply, Err(ApiError::Dispatch(error)) if error.is_interruption()) {
+                audit.log_outcome(&reply);
+            }
+            reply
+        }
+    }
+}
+
+/// Runs a handler in the leader's loop, and again after getting the secrets or the account that the handler asks for.
+/// A definition that newer settings of the cluster network may allow also gets a second attempt.
+async fn write(
+    leader: &Handle,
+    mut call: Call,
+    masters: BTreeSet<String>,
+    change: fn(&mut State, &mut Call) -> Reply,
+) -> Reply {
+    let mut lookups = 0;
+    let mut settings = None;
+    loop {
+        let mut hosts = masters.clone();
+        let newer_settings = settings.clone();
+        let attempt = leader.write(move |state| {
+            let Some(leading) = &state.master else {
+                return (Err(DispatchError::NoMaster.into()), call);
+            };
+            hosts.extend(master_hosts::host_of(leading));
+            state.core.set_master_hosts(hosts);
+            if newer_settings.is_some() {
+                state.core.set_cluster_network(newer_settings);
+            }
+            (change(state, &mut call), call)
+        });
+        match attempt.await? {
+            (Err(ApiError::SecretsNeeded(query)), returned) if lookups < LOOKUPS_MAX => {
+                lookups += 1;
+                call = returned;
+                call.secrets = Some(Lookup::run(&leader.master, query).await);
+            }
+            (Err(ApiError::CertificatesNeeded(ids)), returned) if lookups < LOOKUPS_MAX => {
+                lookups += 1;
+                call = returned;
+                call.certificates = certificates::load(&leader.master, ids).await?;
+            }
+            (Err(ApiError::AccountNeeded(registration)), returned) => {
+                call = returned;
+                call.account = Some(registration.run(&leader.master).await.map_err(Box::new)?);
+            }
+            (reply @ Err(ApiError::Core(Error::Invalid(_))), returned) if settings.is_none() => {
+                let answer = network::ask_master(&leader.master, Vec::new()).await;
+                settings = answer.and_then(|answer| answer.settings);
+                if settings.is_none() {
+                    return reply;
+                }
+                call = returned;
+            }
+            (reply, _) => return reply,
+        }
+    }
+}

@@ -1,0 +1,180 @@
+//! `/v2/apps`.
+
+use std::collections::BTreeSet;
+
+use http::Method;
+use mezzo_apps_core::{Change, Error};
+use mezzo_apps_model::{App, Definitions, Invalid, PathId, requested_version};
+use mezzo_scheduler_shell::DispatchError;
+use serde_json::{Value, json};
+
+use super::selector::LabelSelector;
+use super::{ApiError, Call, Permissions, Reply, changes, pods, response};
+use crate::leader::State;
+use crate::view::{self, Embeds, Notification};
+
+/// Maximum number of apps in a bulk update. An app takes a hundred times the memory of its shortest JSON.
+const UPDATES_MAX: usize = 20_000;
+
+pub(super) fn list(state: &State, call: &Call) -> Reply {
+    let selector: LabelSelector = call.parameter("label").unwrap_or_default().parse()?;
+    let [id, cmd] = ["id", "cmd"].map(|name| call.parameter(name).map(|part| part.to_lowercase()));
+    let contains = |text: Option<&str>, part: &Option<String>| {
+        part.as_ref().is_none_or(|part| text.is_some_and(|text| text.to_lowercase().contains(part)))
+    };
+    let mut apps = call.listed_apps(state)?;
+    apps.retain(|app| {
+        contains(Some(app.id.as_str()), &id)
+            && contains(app.cmd.as_deref(), &cmd)
+            && selector.matches(&app.labels)
+    });
+    let embeds = Embeds::SUMMARY.and(&call.parameters("embed"));
+    Ok(response::list("apps", apps.into_iter().map(|app| view::app(state, app, embeds))))
+}
+
+pub(super) fn list_in_group(state: &State, call: &Call) -> Reply {
+    let embeds = Embeds::DETAILS.and(&call.parameters("embed"));
+    Ok(response::list(
+        "*",
+        call.listed_apps(state)?.into_iter().map(|app| view::app(state, app, embeds)),
+    ))
+}
+
+pub(super) fn show(state: &State, call: &Call) -> Reply {
+    let embeds = Embeds::DETAILS.and(&call.parameters("embed"));
+    Ok(response::json(&json!({ "app": view::app(state, call.visible_app(state)?, embeds) })))
+}
+
+pub(super) fn versions(state: &State, call: &Call) -> Reply {
+    Ok(response::list("versions", state.core.catalog().versions(&call.visible_app(state)?.id)))
+}
+
+pub(super) fn version(state: &State, call: &Call) -> Reply {
+    let id = &call.visible_app(state)?.id;
+    let version = call.item().parse()?;
+    let app = state
+        .core
+        .catalog()
+        .app_version(id, version)
+        .ok_or_else(|| Error::UnknownVersion(id.clone(), version))?;
+    Ok(response::json(&view::app(state, &app, Embeds::NONE.and(&call.parameters("embed")))))
+}
+
+pub(super) fn create(state: &mut State, call: &mut Call) -> Reply {
+    let body = call.take_body()?;
+    let app = changes::parse(state, call, |parser| parser.replace(None, body))?;
+    let id = app.id.clone();
+    call.caller.check_manage(&id)?;
+    if state.core.catalog().app(&id).is_some() {
+        return Err(ApiError::AppExists(id));
+    }
+    let plan = changes::deploy(state, call, define(vec![app]))?;
+    announce(state, call, &id);
+    let app = state.core.catalog().app(&id).ok_or(DispatchError::Internal)?;
+    let mut body = view::app(state, app, Embeds::SUMMARY.and(&call.parameters("embed")));
+    // The deployment of an app without instances has already ended.
+    body["deployments"] = json!([{ "id": plan.id.to_string() }]);
+    Ok(response::created(location(state, &id), response::with_deployment(&plan, &body)))
+}
+
+/// Handles `PUT` and `PATCH` of one app.
+pub(super) fn update(state: &mut State, call: &mut Call) -> Reply {
+    let id = call.id()?;
+    let body = call.take_body()?;
+    let exists = state.core.catalog().app(&id).is_some();
+    let app = read_update(state, call, &id, body)?;
+    let plan = changes::deploy(state, call, define(vec![app]))?;
+    announce(state, call, &id);
+    let response = response::deployment(&plan);
+    Ok(if exists { response } else { response::created(location(state, &id), response) })
+}
+
+/// Handles `PUT` and `PATCH` of a list of apps.
+pub(super) fn update_many(state: &mut State, call: &mut Call) -> Reply {
+    let bodies = match call.take_body()? {
+        Value::Array(bodies) if bodies.len() <= UPDATES_MAX => bodies,
+        _ => {
+            return Err(
+                Invalid::at("/", format!("must be a list of at most {UPDATES_MAX} apps")).into()
+            );
+        }
+    };
+    let mut ids = BTreeSet::new();
+    let mut read = |body: Value| {
+        let id =
+            body["id"].as_str().ok_or_else(|| Invalid::at("/id", "must be the id of an app"))?;
+        let id: PathId = id.parse().map_err(|error| Invalid::at("/id", error))?;
+        if !ids.insert(id.clone()) {
+            return Err(Invalid::at("/id", format!("'{id}' is defined twice")).into());
+        }
+        read_update(state, call, &id, body)
+    };
+    let apps = bodies.into_iter().enumerate().map(|(index, body)| match read(body) {
+        Err(ApiError::Core(Error::Invalid(invalid))) => {
+            Err(invalid.below(format!("/({index})")).into())
+        }
+        outcome => outcome,
+    });
+    let change = define(apps.collect::<Result<_, _>>()?);
+    Ok(response::deployment(&*changes::deploy(state, call, change)?))
+}
+
+pub(super) fn restart(state: &mut State, call: &mut Call) -> Reply {
+    let change = Change::Restart(vec![call.managed_app(state)?.id.clone()]);
+    Ok(response::deployment(&*changes::deploy(state, call, change)?))
+}
+
+pub(super) fn remove(state: &mut State, call: &mut Call) -> Reply {
+    let plan = changes::plan(state, call, Change::RemoveApp(call.managed_app(state)?.id.clone()))?;
+    // Only this request of Marathon's API is forced by default.
+    Ok(response::deployment(&*changes::start(state, call, plan, call.flag_or("force", true))?))
+}
+
+/// Returns the definition that an app has after an update. A partial update that has only a version rolls back.
+fn read_update(state: &State, call: &Call, id: &PathId, body: Value) -> Result<App, ApiError> {
+    call.caller.check_manage(id)?;
+    let catalog = state.core.catalog();
+    let is_patch = call.method == Method::PATCH;
+    let is_partial = match catalog.app(id) {
+        None if is_patch => return Err(Error::UnknownApp(id.clone()).into()),
+        None if id.is_root() => return Err(Invalid::at("/id", "must not be empty").into()),
+        None => false,
+        Some(_) => is_patch || call.flag_or("partialUpdate", true),
+    };
+    if !is_partial {
+        return Ok(changes::parse(state, call, |parser| parser.replace(Some(id), body))?);
+    }
+    match requested_version(&body)? {
+        None => Ok(changes::parse(state, call, |parser| parser.update(Some(id), body))?),
+        Some(version) => {
+            let former = catalog
+                .app_version(id, version)
+                .ok_or_else(|| Error::UnknownVersion(id.clone(), version))?;
+            if let Some(current) = catalog.app(id) {
+                former.validate_change(current)?;
+            }
+            Ok(App::clone(&former))
+        }
+    }
+}
+
+pub(super) fn define(apps: Vec<App>) -> Change {
+    Change::Define(Definitions { apps, ..Definitions::default() })
+}
+
+fn location(state: &State, id: &PathId) -> String {
+    format!("{}/v2/apps{id}", state.node.replica.url())
+}
+
+/// Sends `api_post_event`, which makes load balancers read the app again.
+pub(super) fn announce(state: &mut State, call: &Call, id: &PathId) {
+    if state.subscribers.want_events()
+        && let Some(app) = state.core.catalog().app(id)
+    {
+        if app.is_pod() {
+            return pods::announce(state, call, id, "pod_updated_event");
+        }
+        let fields = json!({ "clientIp": call.ip, "uri": call.uri.path(), "appDefinition": app.to_json(false) });
+        state.events.push(Notification::of_app("api_post_event", id, fields));
+    }
+}

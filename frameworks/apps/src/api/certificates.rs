@@ -1,0 +1,139 @@
+//! `/mezzo/v1/certificates`, and the check of the certificates that a change names.
+//!
+//! As in `secrets`, a handler fails with [`ApiError::CertificatesNeeded`] before it changes anything, and runs again
+//! with the [`Loaded`] secrets.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use axum::response::IntoResponse;
+use http::StatusCode;
+use mezzo_apps_certificates::{Obstacle, SecretCopy, SecretId};
+use mezzo_apps_core::Plan;
+use mezzo_apps_model::{App, Route};
+use mezzo_authorization::Action;
+use mezzo_sdk::Master;
+
+use super::{ApiError, Call, Permissions, Reply, response};
+use crate::leader::State;
+use crate::tls::{LoadError, load_secret};
+
+/// Maximum number of hosts that the warnings of a plan name.
+const WARNINGS_MAX: usize = 10;
+
+/// The secrets that were read for a request.
+pub(super) type Loaded = BTreeMap<SecretId, SecretCopy>;
+
+pub(super) async fn load(master: &Master, ids: BTreeSet<SecretId>) -> Result<Loaded, ApiError> {
+    let mut loaded = Loaded::new();
+    for id in ids {
+        let copy = load_secret(master, &id).await.map_err(|error| refusal(&id, error))?;
+        loaded.insert(id, copy);
+    }
+    Ok(loaded)
+}
+
+pub(super) fn list(state: &State, call: &Call) -> Reply {
+    let statuses = state.certificates.statuses(state.now().into(), |app| call.caller.may_view(app));
+    Ok(response::json(&statuses))
+}
+
+/// Gives the routes that use a secret its latest version. Adding such a route needs the same permission.
+pub(super) fn reload(state: &mut State, call: &mut Call) -> Reply {
+    let role = call.parameter("role").unwrap_or_else(|| state.settings.default_role.clone());
+    call.caller.check(Action::RegisterFrameworks, Some(&role))?;
+    let id = SecretId::new(&role, &call.parameter("secret").unwrap_or_default());
+    let hosts = Vec::from_iter(
+        state.certificates.routes_with_secrets().map(|(_, host, id)| (host, id.clone())),
+    );
+    if hosts.iter().all(|(_, used)| *used != id) {
+        return Err(ApiError::UnusedCertificate);
+    }
+    check_secrets(state, call, [id].into(), &hosts)?;
+    if !call.flag("dryRun") {
+        accept(state, call);
+    }
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+/// Checks the secrets that a plan adds to routes, and warns about hosts that can get no certificate. The caller must
+/// be authorized for the plan.
+pub(super) fn check_plan(state: &State, call: &Call, plan: &mut Plan) -> Result<(), ApiError> {
+    let mut added = BTreeSet::new();
+    let mut hosts = Vec::new();
+    let mut without_secret = BTreeSet::new();
+    for transition in plan.apps.values() {
+        let Some(app) = &transition.new else { continue };
+        let before = transition.old.as_deref().map(secrets_of).unwrap_or_default();
+        let after = secrets_of(app);
+        // A running deployment can always be undone.
+        if !plan.is_rollback() {
+            added.extend(after.difference(&before).map(|(_, id)| id.clone()));
+        }
+        hosts.extend(after);
+        let routes = app.mezzo.routes.iter().filter(|route| route.protocol.uses_tls());
+        without_secret.extend(routes.map(|route| &route.host));
+    }
+    if !without_secret.is_empty() {
+        let others = state
+            .certificates
+            .routes_with_secrets()
+            .filter(|(app, ..)| !plan.apps.contains_key(app));
+        hosts.extend(others.map(|(_, host, id)| (host, id.clone())));
+    }
+    check_secrets(state, call, added, &hosts)?;
+    for (host, _) in hosts {
+        without_secret.remove(host);
+    }
+    let warnings = without_secret.into_iter().filter_map(|host| {
+        Some(format!("{host} can get no certificate: {}", state.certificates.obstacle(host)?))
+    });
+    plan.warnings.extend(warnings.take(WARNINGS_MAX));
+    Ok(())
+}
+
+/// Stores the secrets that this attempt of the request has checked.
+pub(super) fn accept(state: &mut State, call: &Call) {
+    for (id, copy) in &call.certificates {
+        state.certificates.accept(id.clone(), copy.clone());
+    }
+}
+
+pub(super) fn check_storage(state: &State) -> Result<(), ApiError> {
+    match state.certificates.suspension() {
+        Some(reason) => Err(Obstacle::Storage(reason.to_owned()).into()),
+        None => Ok(()),
+    }
+}
+
+/// Checks that exactly the secrets `ids` are loaded, and that each secret covers all of its `hosts`.
+fn check_secrets(
+    state: &State,
+    call: &Call,
+    ids: BTreeSet<SecretId>,
+    hosts: &[(&String, SecretId)],
+) -> Result<(), ApiError> {
+    if let Some(first) = ids.first() {
+        check_storage(state)?;
+        state.certificates.check_room(&ids).map_err(|error| refusal(first, error.into()))?;
+    }
+    if !call.certificates.keys().eq(&ids) {
+        return Err(ApiError::CertificatesNeeded(ids));
+    }
+    for (host, id) in hosts {
+        if let Some(copy) = call.certificates.get(id) {
+            copy.check_host(host).map_err(|error| refusal(id, error.into()))?;
+        }
+    }
+    Ok(())
+}
+
+fn secrets_of(app: &App) -> BTreeSet<(&String, SecretId)> {
+    let routes = app.mezzo.routes.iter();
+    let named =
+        routes.filter_map(|Route { host, certificate, .. }| Some((host, certificate.as_ref()?)));
+    named.map(|(host, reference)| (host, SecretId::new(&app.role, reference))).collect()
+}
+
+fn refusal(id: &SecretId, cause: LoadError) -> ApiError {
+    ApiError::Certificate { secret: id.reference.clone(), cause: Box::new(cause) }
+}

@@ -1,0 +1,166 @@
+//! The path of every change to definitions: parse, plan, authorize, pin the secrets, deploy.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use mezzo_access::Caller;
+use mezzo_apps_core::{Change, Deployment, Plan};
+use mezzo_apps_model::{App, Parser, PathId, Stored};
+use mezzo_authorization::Action;
+use serde_json::json;
+
+use super::{ApiError, Call, Permissions, certificates, secrets};
+use crate::leader::State;
+use crate::view::{Audience, Notification};
+
+/// Maximum number of apps that the log names for a deployment, which may have thousands.
+const LOGGED_APPS_MAX: usize = 10;
+
+/// The stored apps that a caller may change. Hiding the other apps keeps their fields out of validation errors.
+struct Managed<'a>(&'a State, &'a Caller);
+
+impl Stored for Managed<'_> {
+    fn app(&self, id: &PathId) -> Option<&App> {
+        if self.1.check_manage(id).is_ok() { self.0.core.app(id) } else { None }
+    }
+
+    fn autoscaled_count(&self, id: &PathId) -> Option<u32> {
+        self.0.core.autoscaled_count(id)
+    }
+
+    fn enforces_role(&self, group: &PathId) -> Option<bool> {
+        self.0.core.enforces_role(group)
+    }
+}
+
+pub(super) fn parse<T>(state: &State, call: &Call, read: impl FnOnce(&Parser<'_>) -> T) -> T {
+    read(&Parser::new(&state.settings, &Managed(state, &call.caller)))
+}
+
+/// Returns the plan of a change, if the caller may carry it out.
+pub(super) fn plan(state: &State, call: &Call, change: Change) -> Result<Plan, ApiError> {
+    plan_with_secrets(state, call, change, &BTreeSet::new())
+}
+
+/// Like [`plan`], but treats the secrets in `pending` as stored. With such secrets, the plan must not be started.
+pub(super) fn plan_with_secrets(
+    state: &State,
+    call: &Call,
+    change: Change,
+    pending: &BTreeSet<String>,
+) -> Result<Plan, ApiError> {
+    let caller = &call.caller;
+    // The plan omits unchanged apps, so a caller could otherwise test guesses about a foreign definition.
+    if let Change::Define(definitions) = &change {
+        for group in &definitions.groups {
+            caller.check_manage_group(&group.id)?;
+        }
+        for id in definitions.apps.iter().map(|app| &app.id).chain(&definitions.removed) {
+            caller.check_manage(id)?;
+        }
+    }
+    let mut plan = state.core.plan(state.now(), change)?;
+    // The missing parents of a new app need no permission.
+    for (id, _) in plan.groups.iter().filter(|(_, group)| group.old.is_some()) {
+        caller.check_manage_group(id)?;
+    }
+    for (id, transition) in &plan.apps {
+        caller.check_manage(id)?;
+        if let Some(app) = &transition.new {
+            check_run(state, call, app)?;
+            if transition.old.as_ref().is_some_and(|old| grows_volume(old, app)) {
+                check_resize(state, call, &app.role)?;
+            }
+        }
+    }
+    secrets::pin(call, &mut plan, pending)?;
+    certificates::check_plan(state, call, &mut plan)?;
+    Ok(plan)
+}
+
+fn grows_volume(old: &App, new: &App) -> bool {
+    let old_volumes = BTreeMap::from_iter(old.persistent_volumes());
+    new.persistent_volumes()
+        .any(|(name, volume)| old_volumes.get(name).is_some_and(|old| old.size < volume.size))
+}
+
+/// Checks the scheduler's permission too, because the master would refuse only after the instance has stopped.
+fn check_resize(state: &State, call: &Call, role: &str) -> Result<(), ApiError> {
+    call.caller.check(Action::ResizeVolumes, Some(role))?;
+    if let Some(scheduler) = scheduler(state) {
+        scheduler.check(Action::ResizeVolumes, Some(role))?;
+    }
+    Ok(())
+}
+
+/// Returns the scheduler as a caller of the master, if it has a principal.
+fn scheduler(state: &State) -> Option<Caller> {
+    let replica = &state.node.replica;
+    Some(Caller::new(Some(replica.principal.clone()?), replica.acls.snapshot()))
+}
+
+/// Checks that the caller may run `app`, and that the master will let the scheduler run it.
+pub(super) fn check_run(state: &State, call: &Call, app: &App) -> Result<(), ApiError> {
+    call.caller.check_services(app)?;
+    // A stored app may be too large to translate. It can be scaled down, but never starts.
+    if app.check_expansion().is_err() {
+        return Ok(call.caller.check(Action::RegisterFrameworks, Some(&app.role))?);
+    }
+    let node = &state.node;
+    call.caller.check_run(app, &node.flags.mesos_user)?;
+    if let Some(scheduler) = scheduler(state) {
+        scheduler.check_run(app, &node.flags.mesos_user)?;
+    }
+    Ok(())
+}
+
+/// Plans and starts a deployment, with the request's parameter `force`.
+pub(super) fn deploy(
+    state: &mut State,
+    call: &Call,
+    change: Change,
+) -> Result<Arc<Plan>, ApiError> {
+    let plan = plan(state, call, change)?;
+    start(state, call, plan, call.flag("force"))
+}
+
+/// Starts the deployment of a [`plan`].
+pub(super) fn start(
+    state: &mut State,
+    call: &Call,
+    plan: Plan,
+    force: bool,
+) -> Result<Arc<Plan>, ApiError> {
+    if force || plan.is_rollback() {
+        // The deployments that end may include the apps of other tenants.
+        let cancelled =
+            plan.apps.keys().filter_map(|id| state.core.deployment_of(id)).map(Deployment::plan);
+        let cancelled = BTreeMap::from_iter(cancelled.map(|plan| (plan.id, plan)));
+        for id in cancelled.values().flat_map(|plan| plan.apps.keys()) {
+            call.caller.check_manage(id)?;
+        }
+    }
+    let group = enclosing_group(&plan);
+    let mut fields = json!({ "groupId": group, "version": plan.version });
+    let outcome = state.core.deploy(state.now(), plan, force);
+    let kind = match &outcome {
+        Ok(plan) => {
+            certificates::accept(state, call);
+            let apps = plan.apps.keys().take(LOGGED_APPS_MAX).map(PathId::as_str);
+            tracing::info!(id = %plan.id, principal = call.caller.name(), apps = ?Vec::from_iter(apps), "deployment started");
+            "group_change_success"
+        }
+        Err(error) => {
+            fields["reason"] = json!(error.to_string());
+            "group_change_failed"
+        }
+    };
+    state.events.push(Notification { kind, audience: Audience::Group(group), fields });
+    Ok(outcome?)
+}
+
+/// Returns the innermost group that contains all apps of a plan.
+fn enclosing_group(plan: &Plan) -> PathId {
+    let mut candidates = plan.apps.keys().take(1).flat_map(PathId::ancestors);
+    candidates.find(|group| plan.apps.keys().all(|id| id.is_within(group))).unwrap_or_default()
+}

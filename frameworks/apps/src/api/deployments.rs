@@ -1,0 +1,49 @@
+//! `/v2/deployments` and `/v2/queue`.
+
+use axum::response::IntoResponse;
+use http::StatusCode;
+use mezzo_apps_core::{Change, Command, DeploymentId};
+
+use super::{ApiError, Call, Permissions, Reply, changes, response};
+use crate::leader::State;
+use crate::view::{self, Audience};
+
+pub(super) fn list(state: &State, call: &Call) -> Reply {
+    let visible = state.core.deployments().filter(|deployment| {
+        call.caller.belongs_to(&Audience::Deployment(deployment.plan().clone()))
+    });
+    Ok(response::array(visible.map(|deployment| view::deployment(&state.core, deployment))))
+}
+
+/// Rolls a deployment back. With `force`, only stops it.
+pub(super) fn cancel(state: &mut State, call: &mut Call) -> Reply {
+    let deployment = DeploymentId::parse(call.item()).and_then(|id| state.core.deployment(id));
+    let plan = deployment
+        .ok_or_else(|| ApiError::UnknownDeployment(call.item().to_owned()))?
+        .plan()
+        .clone();
+    for app in plan.apps.keys() {
+        call.caller.check_manage(app)?;
+    }
+    if call.flag("force") {
+        state.core.execute(state.now(), Command::Cancel(plan.id))?;
+        return Ok(StatusCode::ACCEPTED.into_response());
+    }
+    let rollback = changes::plan(state, call, Change::RollBack(plan.id))?;
+    Ok(response::deployment(&*changes::start(state, call, rollback, true)?))
+}
+
+pub(super) fn queue(state: &State, call: &Call) -> Reply {
+    let with_offers = call.parameters("embed").iter().any(|name| name == "lastUnusedOffers");
+    let visible = state.core.queue(state.now()).filter(|entry| call.caller.may_view(&entry.app.id));
+    Ok(response::list(
+        "queue",
+        visible.map(|entry| view::queue_entry(&entry, &state.settings.default_role, with_offers)),
+    ))
+}
+
+pub(super) fn reset_delay(state: &mut State, call: &mut Call) -> Reply {
+    let app = call.managed_app(state)?;
+    state.core.execute(state.now(), Command::ResetDelay(app.id.clone()))?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}

@@ -1,0 +1,181 @@
+//! Refusals of requests, with Marathon's status codes and bodies.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use axum::response::{IntoResponse, Response};
+use http::StatusCode;
+use http::header::ALLOW;
+use mezzo_apps_certificates::{Obstacle, SecretId, SettingsError};
+use mezzo_apps_core::{DomainError, Error, SecretQuery};
+use mezzo_apps_model::{Invalid, PathId, TimestampError};
+use mezzo_authorization::AccessDenied;
+use mezzo_http_server::BodyError;
+use mezzo_scheduler_shell::DispatchError;
+use mezzo_telemetry::chain;
+use serde_json::json;
+
+use super::response;
+use super::secrets::LookupError;
+use super::selector::SelectorError;
+use crate::tls::{AcmeError, LoadError, Registration};
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ApiError {
+    #[error(transparent)]
+    Core(#[from] Error),
+    #[error(transparent)]
+    Denied(#[from] AccessDenied),
+    #[error(transparent)]
+    Body(#[from] BodyError),
+    #[error("Invalid JSON: {0}")]
+    Json(#[from] serde_json::Error),
+    #[error(transparent)]
+    Selector(#[from] SelectorError),
+    #[error(transparent)]
+    Version(#[from] TimestampError),
+    #[error(
+        "scale and wipe exclude each other; wipe the instances first, which deletes their volumes, and then scale the app"
+    )]
+    ScaleAndWipe,
+    #[error("the masters store all apps; use `mezzo log backup` and `mezzo log restore` instead")]
+    Backup,
+    // Scripts look for Marathon's wording of this error.
+    #[error("An app with id [{0}] already exists.")]
+    AppExists(PathId),
+    #[error("Group '{0}' already exists; change it with PUT")]
+    GroupExists(PathId),
+    #[error("Task '{0}' does not exist")]
+    UnknownTask(String),
+    #[error("Deployment '{0}' does not exist")]
+    UnknownDeployment(String),
+    #[error("the app scheduler has no such endpoint; /v2/apps lists the apps")]
+    UnknownEndpoint,
+    #[error("Pod '{0}' does not exist")]
+    UnknownPod(PathId),
+    #[error("the path names '{path}', but the definition has the id '{body}'")]
+    DifferentIds { path: PathId, body: PathId },
+    #[error("this endpoint accepts only {allowed}")]
+    Method { allowed: String },
+    #[error("this principal has too many open event streams; close a stream first")]
+    TooManyStreams,
+    #[error("only a router may use this endpoint; its principal must begin with 'router/'")]
+    NotRouter,
+    #[error("the routes may be incomplete after the restore of the masters; adopt the held apps")]
+    Recovering,
+    /// Reaches the client only if the query differs after each lookup.
+    #[error("other requests kept changing the secrets of these apps; try again")]
+    SecretsNeeded(SecretQuery),
+    #[error("could not use the stored secrets, so nothing was changed: {0}")]
+    Secrets(Arc<LookupError>),
+    /// Reaches the client only if the secrets differ after each lookup.
+    #[error("other requests kept changing the certificates of these routes; try again")]
+    CertificatesNeeded(BTreeSet<SecretId>),
+    #[error("could not use the certificate '{secret}', so no route was changed: {}", chain(.cause))]
+    Certificate { secret: String, cause: Box<LoadError> },
+    #[error("no route of this role uses the secret; name the secret with --certificate")]
+    UnusedCertificate,
+    #[error(transparent)]
+    CertificateStorage(#[from] Obstacle),
+    /// Never reaches the client.
+    #[error("the ACME account is not registered yet")]
+    AccountNeeded(Box<Registration>),
+    #[error(transparent)]
+    AcmeSettings(#[from] SettingsError),
+    #[error("could not change the ACME settings: {}", chain(.0))]
+    Acme(#[from] Box<AcmeError>),
+    #[error(transparent)]
+    Dispatch(#[from] DispatchError),
+}
+
+impl From<Invalid> for ApiError {
+    fn from(invalid: Invalid) -> Self {
+        Self::Core(Error::Invalid(invalid))
+    }
+}
+
+impl ApiError {
+    fn status(&self) -> StatusCode {
+        match self {
+            Self::Core(error) => core_status(error),
+            Self::Body(error) => error.status(),
+            Self::Denied(_) | Self::NotRouter => StatusCode::FORBIDDEN,
+            Self::Json(_)
+            | Self::Version(_)
+            | Self::ScaleAndWipe
+            | Self::Backup
+            | Self::DifferentIds { .. } => StatusCode::BAD_REQUEST,
+            Self::Selector(_) => StatusCode::UNPROCESSABLE_ENTITY,
+            Self::AppExists(_) | Self::GroupExists(_) => StatusCode::CONFLICT,
+            Self::UnknownTask(_)
+            | Self::UnknownDeployment(_)
+            | Self::UnknownEndpoint
+            | Self::UnknownPod(_) => StatusCode::NOT_FOUND,
+            Self::Method { .. } => StatusCode::METHOD_NOT_ALLOWED,
+            Self::TooManyStreams => StatusCode::TOO_MANY_REQUESTS,
+            Self::Recovering | Self::SecretsNeeded(_) | Self::Secrets(_) => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
+            Self::CertificatesNeeded(_) | Self::CertificateStorage(_) | Self::AccountNeeded(_) => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
+            Self::Certificate { cause, .. } if cause.is_temporary() => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
+            Self::Certificate { .. }
+            | Self::UnusedCertificate
+            | Self::AcmeSettings(_)
+            | Self::Acme(_) => StatusCode::UNPROCESSABLE_ENTITY,
+            Self::Dispatch(error) => error.status(),
+        }
+    }
+}
+
+fn core_status(error: &Error) -> StatusCode {
+    match error {
+        Error::UnknownApp(_)
+        | Error::UnknownGroup(_)
+        | Error::UnknownVersion(..)
+        | Error::UnknownDeployment(_)
+        | Error::NoKeptVolumes(_)
+        | Error::Domain(DomainError::Unassigned(_))
+        | Error::UnknownInstance(_) => StatusCode::NOT_FOUND,
+        Error::Domain(_) => StatusCode::BAD_REQUEST,
+        Error::Locked(_)
+        | Error::Held(_)
+        | Error::NotHeld(_)
+        | Error::Defined(_)
+        | Error::Undefined(_)
+        | Error::NotAdoptable(..)
+        | Error::NotRebalanceable(..)
+        | Error::NothingToPromote(_)
+        | Error::NothingToRollBack(_)
+        | Error::RollingBack(_)
+        | Error::NotAJob(_)
+        | Error::TooManyRuns(_) => StatusCode::CONFLICT,
+        Error::TooManyDeployments(_) => StatusCode::FORBIDDEN,
+        Error::Invalid(_)
+        | Error::TooLarge(..)
+        | Error::TooManyPorts { .. }
+        | Error::TooManyRoles(_) => StatusCode::UNPROCESSABLE_ENTITY,
+        Error::StoreFull { .. } => StatusCode::INSUFFICIENT_STORAGE,
+    }
+}
+
+impl IntoResponse for ApiError {
+    fn into_response(self) -> Response {
+        let mut body = json!({ "message": self.to_string() });
+        let mut headers = None;
+        match &self {
+            Self::Core(Error::Invalid(invalid)) => {
+                body = json!({ "message": "Object is not valid", "details": invalid.details })
+            }
+            Self::Core(Error::Locked(ids)) => {
+                body["deployments"] = ids.iter().map(|id| json!({ "id": id.to_string() })).collect()
+            }
+            Self::Method { allowed } => headers = Some([(ALLOW, allowed.clone())]),
+            _ => {}
+        }
+        (self.status(), headers, response::json(&body)).into_response()
+    }
+}

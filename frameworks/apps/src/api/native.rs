@@ -1,0 +1,236 @@
+//! `/mezzo/v1`, which [`mezzo_apps_model::api`] describes.
+
+use std::cmp::Reverse;
+
+use axum::response::IntoResponse;
+use http::StatusCode;
+use mezzo_apps_core::{Change, Command, DeploymentId, Error, Plan, Transition};
+use mezzo_apps_model::api::{
+    self, AppPage, AppStatus, Apply, ApplyMode, Restart, Rollback, VolumeState,
+};
+use mezzo_apps_model::{AppChange, ChangeKind, PathId};
+
+use super::{ApiError, Call, Permissions, Reply, apps, changes, response};
+use crate::leader::State;
+use crate::view::RouteView;
+
+pub(super) fn apply(state: &mut State, call: &mut Call) -> Reply {
+    let Apply { definition, mode, force, dry_run, remove, mut pending_secrets, .. } =
+        serde_json::from_value(call.take_body()?)?;
+    if !dry_run {
+        pending_secrets.clear();
+    }
+    // Report a missing or existing app first, because it can cause misleading errors in the parser.
+    if mode != ApplyMode::Replace
+        && definition.get("apps").or(definition.get("pods")).or(definition.get("groups")).is_none()
+        && let Some(Ok(id)) = definition["id"].as_str().map(str::parse)
+    {
+        check_mode(state, call, &id, mode)?;
+    }
+    let mut definitions = changes::parse(state, call, |parser| parser.apply(definition, mode))?;
+    definitions.removed = remove;
+    let ids = Vec::from_iter(definitions.apps.iter().map(|app| app.id.clone()));
+    for id in &ids {
+        check_mode(state, call, id, mode)?;
+    }
+    let plan =
+        changes::plan_with_secrets(state, call, Change::Define(definitions), &pending_secrets)?;
+    deploy(state, call, plan, ids, force, dry_run)
+}
+
+pub(super) fn roll_back(state: &mut State, call: &mut Call) -> Reply {
+    let Rollback { version, force, dry_run } = serde_json::from_value(call.take_body()?)?;
+    let id = call.managed_app(state)?.id.clone();
+    let plan = changes::plan(state, call, Change::RollBackApp(id.clone(), version))?;
+    deploy(state, call, plan, vec![id], force, dry_run)
+}
+
+pub(super) fn restart(state: &mut State, call: &mut Call) -> Reply {
+    let Restart { apps, force, dry_run } = serde_json::from_value(call.take_body()?)?;
+    let ids = Vec::from_iter(apps);
+    for id in &ids {
+        call.caller.check_manage(id)?;
+    }
+    let plan = changes::plan(state, call, Change::Restart(ids.clone()))?;
+    deploy(state, call, plan, ids, force, dry_run)
+}
+
+/// Describes the effects of a plan on the apps of the request, and starts the plan unless this is a dry run.
+fn deploy(
+    state: &mut State,
+    call: &Call,
+    plan: Plan,
+    ids: Vec<PathId>,
+    force: bool,
+    dry_run: bool,
+) -> Reply {
+    // As with `mezzo app rm`, a running deployment does not prevent a removal.
+    let mut locked = plan.apps.iter().filter(|(id, _)| state.core.deployment_of(id).is_some());
+    let force = force
+        || locked.all(|(_, transition)| transition.new.is_none())
+        || state.core.replaces_only_stalled_deployments(&plan);
+    let planned = |id: &PathId| plan.apps.get(id)?.new.as_ref();
+    let definitions = ids.iter().filter_map(|id| planned(id).or(state.core.catalog().app(id)));
+    let mut result = api::Plan {
+        roles: definitions.map(|app| (app.id.clone(), app.role.clone())).collect(),
+        deployment_id: None,
+        changes: ids.into_iter().map(|id| describe(&plan, id)).collect(),
+        effects: state.core.effects(&plan, force),
+    };
+    let is_empty = plan.apps.is_empty() && plan.groups.is_empty();
+    if !dry_run && !is_empty {
+        let plan = changes::start(state, call, plan, force)?;
+        for id in plan.apps.keys() {
+            apps::announce(state, call, id);
+        }
+        result.deployment_id = Some(plan.id.to_string());
+    }
+    Ok(response::json(&result))
+}
+
+fn check_mode(state: &State, call: &Call, id: &PathId, mode: ApplyMode) -> Result<(), ApiError> {
+    call.caller.check_manage(id)?;
+    match (mode, state.core.catalog().app(id)) {
+        (ApplyMode::Create, Some(_)) => Err(ApiError::AppExists(id.clone())),
+        (ApplyMode::Update, None) => Err(Error::UnknownApp(id.clone()).into()),
+        _ => Ok(()),
+    }
+}
+
+fn describe(plan: &Plan, id: PathId) -> AppChange {
+    let Some(Transition { old, new: Some(new), .. }) = plan.apps.get(&id) else {
+        return AppChange { id, kind: ChangeKind::Unchanged, fields: Vec::new() };
+    };
+    let mut change = AppChange::between(old.as_deref(), new);
+    let config = new.config_version();
+    if config < new.version && old.as_ref().is_some_and(|old| old.config_version() != config) {
+        change.kind = ChangeKind::Revert;
+    } else if change.kind == ChangeKind::Unchanged && new.mezzo.job.is_none() {
+        // The plan contains an equal definition only for a restart.
+        change.kind = ChangeKind::Restart;
+    }
+    change
+}
+
+/// Needs no permission, because the errors of definitions name the role too.
+pub(super) fn defaults(state: &State, _: &Call) -> Reply {
+    Ok(response::json(&api::Defaults {
+        role: state.settings.default_role.clone(),
+        dev: state.node.flags.is_dev,
+    }))
+}
+
+pub(super) fn list(state: &State, call: &Call) -> Reply {
+    let routes = RouteView::new(state);
+    let apps = call.visible_apps(state)?;
+    Ok(response::array(apps.into_iter().filter_map(|app| status(state, call, &routes, &app.id))))
+}
+
+pub(super) fn page(state: &State, call: &Call) -> Reply {
+    let wants_jobs = call.parameter("kind").map(|kind| kind == "job");
+    let text = call.parameter("text").unwrap_or_default().to_lowercase();
+    let first = call.parameter("first").and_then(|first| first.parse().ok()).unwrap_or(0);
+    let mut matches = call.visible_apps(state)?;
+    matches.retain(|app| {
+        wants_jobs.is_none_or(|jobs| jobs == app.mezzo.job.is_some())
+            && app.id.as_str().contains(&text)
+    });
+    if call.parameter("order").is_some_and(|order| order == "attention") {
+        matches
+            .sort_by_cached_key(|app| Reverse((state.core.needs_attention(&app.id), app.version)));
+    }
+    let routes = RouteView::new(state);
+    let apps = matches.iter().skip(first).take(AppPage::SIZE).filter_map(|app| {
+        Some(AppStatus { instances: Vec::new(), ..status(state, call, &routes, &app.id)? })
+    });
+    Ok(response::json(&AppPage { total: matches.len(), apps: apps.collect() }))
+}
+
+pub(super) fn show(state: &State, call: &Call) -> Reply {
+    Ok(response::json(&status(state, call, &RouteView::new(state), &call.visible_app(state)?.id)))
+}
+
+fn status(state: &State, call: &Call, routes: &RouteView<'_>, id: &PathId) -> Option<AppStatus> {
+    let status = state.core.status(state.now(), id, |other| call.caller.may_view(other))?;
+    let deployment = status.deployment.map(|deployment| redacted(call, deployment));
+    Some(AppStatus {
+        deployment,
+        router_port: routes.http_port(),
+        routes: routes.of_app(id),
+        ..status
+    })
+}
+
+pub(super) fn deployment(state: &State, call: &Call) -> Reply {
+    let deployment =
+        DeploymentId::parse(call.item()).and_then(|id| state.core.deployment_status(id));
+    let deployment =
+        deployment.ok_or_else(|| ApiError::UnknownDeployment(call.item().to_owned()))?;
+    Ok(response::json(&redacted(call, deployment)))
+}
+
+/// Removes the apps that the caller may not view, and the reason, which may describe those apps.
+fn redacted(call: &Call, mut deployment: api::Deployment) -> api::Deployment {
+    if deployment.apps.extract_if(.., |app| !call.caller.may_view(app)).count() > 0 {
+        deployment.reason = None;
+    }
+    deployment
+}
+
+pub(super) fn promote(state: &mut State, call: &mut Call) -> Reply {
+    let id = call.managed_app(state)?.id.clone();
+    let plan = state
+        .core
+        .deployment_of(&id)
+        .ok_or_else(|| Error::NothingToPromote(id.clone()))?
+        .plan()
+        .clone();
+    for app in plan.apps.keys() {
+        call.caller.check_manage(app)?;
+    }
+    state.core.execute(state.now(), Command::Promote(id))?;
+    Ok(response::json(&state.core.deployment_status(plan.id)))
+}
+
+pub(super) fn rebalance(state: &mut State, call: &mut Call) -> Reply {
+    let id = call.managed_app(state)?.id.clone();
+    state.core.execute(state.now(), Command::Rebalance(id.clone()))?;
+    let status = state.core.status(state.now(), &id, |other| call.caller.may_view(other));
+    Ok(response::json(&status.and_then(|status| status.rebalance)))
+}
+
+pub(super) fn volumes(state: &State, call: &Call) -> Reply {
+    let volumes = state.core.volumes(&call.id()?);
+    Ok(response::array(volumes.into_iter().filter(|volume| call.caller.may_view(&volume.app))))
+}
+
+pub(super) fn pinned(state: &State, call: &Call) -> Reply {
+    let pinned = state.core.pinned(&call.item().into());
+    Ok(response::array(pinned.into_iter().filter(|instance| call.caller.may_view(&instance.app))))
+}
+
+pub(super) fn delete_kept_volumes(state: &mut State, call: &mut Call) -> Reply {
+    let id = call.id()?;
+    call.caller.check_manage(&id)?;
+    let mut volumes = state.core.volumes(&id);
+    volumes.retain(|volume| volume.app == id && volume.state == VolumeState::Kept);
+    state.core.execute(state.now(), Command::DeleteKeptVolumes(id))?;
+    Ok(response::json(&volumes))
+}
+
+pub(super) fn runs(state: &State, call: &Call) -> Reply {
+    Ok(response::json(&state.core.runs(&call.visible_app(state)?.id)))
+}
+
+pub(super) fn start_run(state: &mut State, call: &mut Call) -> Reply {
+    let job = call.managed_app(state)?;
+    changes::check_run(state, call, &job)?;
+    state.core.execute(state.now(), Command::StartRun(job.id.clone()))?;
+    Ok(response::json(&state.core.runs(&job.id).last()))
+}
+
+pub(super) fn stop_runs(state: &mut State, call: &mut Call) -> Reply {
+    let job = call.managed_app(state)?;
+    state.core.execute(state.now(), Command::StopRuns(job.id.clone()))?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}

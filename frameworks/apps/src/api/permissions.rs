@@ -1,0 +1,86 @@
+//! Maps apps and groups to the objects of ACLs.
+//!
+//! The object of an app is its id. The object of a group ends with a slash, so `/shop/%` covers the group `/shop` with
+//! all its content, but not an app that is named `/shop`.
+
+use mezzo_access::{Caller, SchedulerKind};
+use mezzo_apps_model::{App, PathId, referenced_service};
+use mezzo_authorization::{AccessDenied, Action, Object};
+use mezzo_types::service_role;
+
+use crate::view::Audience;
+
+/// The permissions of a caller for apps.
+pub(crate) trait Permissions {
+    fn may_view(&self, app: &PathId) -> bool;
+    fn may_view_group(&self, group: &PathId) -> bool;
+    fn belongs_to(&self, audience: &Audience) -> bool;
+    fn check_manage(&self, app: &PathId) -> Result<(), AccessDenied>;
+    fn check_manage_group(&self, group: &PathId) -> Result<(), AccessDenied>;
+
+    /// Applies the checks that the master would apply if the caller ran `app` with its own framework. The role also
+    /// decides which secrets and named volumes the app gets.
+    fn check_run(&self, app: &App, default_user: &str) -> Result<(), AccessDenied>;
+
+    /// Checks that the caller may read the passwords of the services that `app` refers to.
+    fn check_services(&self, app: &App) -> Result<(), AccessDenied>;
+}
+
+impl Permissions for Caller {
+    fn may_view(&self, app: &PathId) -> bool {
+        self.may(Action::ViewApps, Some(app.as_str()))
+    }
+
+    fn may_view_group(&self, group: &PathId) -> bool {
+        self.may(Action::ViewApps, Some(&group_object(group)))
+    }
+
+    fn belongs_to(&self, audience: &Audience) -> bool {
+        match audience {
+            Audience::Everyone => true,
+            Audience::App(id) => self.may_view(id),
+            Audience::Group(id) => self.may_view_group(id),
+            Audience::Deployment(plan) => plan.apps.keys().all(|id| self.may_view(id)),
+            Audience::AllApps => self.may_all(Action::ViewApps),
+        }
+    }
+
+    fn check_manage(&self, app: &PathId) -> Result<(), AccessDenied> {
+        self.check(Action::ManageApps, Some(app.as_str()))
+    }
+
+    fn check_manage_group(&self, group: &PathId) -> Result<(), AccessDenied> {
+        self.check(Action::ManageApps, Some(&group_object(group)))
+    }
+
+    fn check_run(&self, app: &App, default_user: &str) -> Result<(), AccessDenied> {
+        match app.container_request().ok().filter(|request| !request.is_root_equivalent()) {
+            Some(_) if app.is_pod() => {
+                for container in app.container_apps() {
+                    self.check_run(&container, default_user)?;
+                }
+            }
+            Some(request) => {
+                let task = Object::new(app.user.as_deref().unwrap_or(default_user), &app.role);
+                self.check_on(Action::RunTasks, task.unprivileged(request.has_user_namespace()))?;
+            }
+            None => self.check_on(Action::RunTasks, Object::new("root", &app.role))?,
+        }
+        for &action in SchedulerKind::role_actions(app.is_resident()) {
+            self.check(action, Some(&app.role))?;
+        }
+        Ok(())
+    }
+
+    fn check_services(&self, app: &App) -> Result<(), AccessDenied> {
+        for service in app.secret_sources().into_iter().filter_map(referenced_service) {
+            let role = service_role(&app.role, &service);
+            self.check_on(Action::ViewServiceSecrets, Object::new(&service, &role))?;
+        }
+        Ok(())
+    }
+}
+
+fn group_object(group: &PathId) -> String {
+    format!("{}/", group.as_str().trim_end_matches('/'))
+}

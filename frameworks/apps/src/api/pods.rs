@@ -1,0 +1,135 @@
+//! `/v2/pods`.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use axum::response::IntoResponse;
+use http::StatusCode;
+use mezzo_apps_core::{Change, Command, Error, InstanceId};
+use mezzo_apps_model::{App, Invalid, PathId};
+use mezzo_scheduler_shell::DispatchError;
+use serde_json::{Value, json};
+
+use super::{ApiError, Call, Permissions, Reply, apps, changes, response};
+use crate::leader::State;
+use crate::view::{self, Embeds, Notification};
+
+pub(super) fn list(state: &State, call: &Call) -> Reply {
+    Ok(response::array(visible_pods(state, call)?.map(|pod| definition(call, pod))))
+}
+
+pub(super) fn show(state: &State, call: &Call) -> Reply {
+    Ok(response::json(&definition(call, visible_pod(state, call)?)))
+}
+
+pub(super) fn statuses(state: &State, call: &Call) -> Reply {
+    Ok(response::array(visible_pods(state, call)?.map(|pod| view::pod_status(state, pod))))
+}
+
+pub(super) fn status(state: &State, call: &Call) -> Reply {
+    Ok(response::json(&view::pod_status(state, visible_pod(state, call)?)))
+}
+
+pub(super) fn versions(state: &State, call: &Call) -> Reply {
+    Ok(response::array(state.core.catalog().versions(&visible_pod(state, call)?.id)))
+}
+
+pub(super) fn version(state: &State, call: &Call) -> Reply {
+    let id = &visible_pod(state, call)?.id;
+    let version = call.item().parse()?;
+    let pod = state.core.catalog().app_version(id, version);
+    Ok(response::json(&definition(
+        call,
+        &*pod.ok_or_else(|| Error::UnknownVersion(id.clone(), version))?,
+    )))
+}
+
+pub(super) fn create(state: &mut State, call: &mut Call) -> Reply {
+    let pod = read(state, call)?;
+    if state.core.catalog().app(&pod.id).is_some() {
+        return Err(ApiError::AppExists(pod.id));
+    }
+    let location = format!("{}/v2/pods{}", state.node.replica.url(), pod.id);
+    Ok(response::created(location, deploy(state, call, pod, "pod_created_event")?))
+}
+
+pub(super) fn update(state: &mut State, call: &mut Call) -> Reply {
+    let path = call.id()?;
+    let pod = read(state, call)?;
+    if pod.id != path {
+        return Err(ApiError::DifferentIds { path, body: pod.id });
+    }
+    deploy(state, call, pod, "pod_updated_event")
+}
+
+pub(super) fn remove(state: &mut State, call: &mut Call) -> Reply {
+    let id = managed_pod(state, call)?;
+    let plan = changes::deploy(state, call, Change::RemoveApp(id.clone()))?;
+    announce(state, call, &id, "pod_deleted_event");
+    Ok((StatusCode::ACCEPTED, response::deployment(&plan)).into_response())
+}
+
+pub(super) fn kill_one(state: &mut State, call: &mut Call) -> Reply {
+    let unknown = || ApiError::UnknownTask(call.item().to_owned());
+    let killed = kill(state, call, &[call.item().to_owned()])?;
+    Ok(response::json(killed.first().ok_or_else(unknown)?))
+}
+
+pub(super) fn kill_listed(state: &mut State, call: &mut Call) -> Reply {
+    let ids: Vec<String> = serde_json::from_value(call.take_body()?)?;
+    Ok(response::json(&kill(state, call, &ids)?))
+}
+
+/// Returns the last statuses of the instances. Ignores ids that are not instances of the pod.
+fn kill(state: &mut State, call: &Call, ids: &[String]) -> Result<Vec<Value>, ApiError> {
+    let pod = managed_pod(state, call)?;
+    let ids = BTreeSet::from_iter(ids.iter().filter_map(|id| InstanceId::parse(id)));
+    let known = ids.iter().filter(|id| id.app == pod).filter_map(|id| state.core.instance(id));
+    let (instances, statuses) =
+        known.map(|instance| (instance.id.clone(), view::pod_instance(instance))).unzip();
+    state.core.execute(state.now(), Command::Kill { instances, wipe: call.flag("wipe") })?;
+    Ok(statuses)
+}
+
+fn read(state: &State, call: &mut Call) -> Result<App, ApiError> {
+    let body = call.take_body()?;
+    if body["containers"][0].is_null() {
+        return Err(Invalid::at("/containers", "must list at least one container").into());
+    }
+    let pod = changes::parse(state, call, |parser| parser.replace(None, body))?;
+    call.caller.check_manage(&pod.id)?;
+    Ok(pod)
+}
+
+fn deploy(state: &mut State, call: &Call, pod: App, event: &'static str) -> Reply {
+    let id = pod.id.clone();
+    let plan = changes::deploy(state, call, apps::define(vec![pod]))?;
+    announce(state, call, &id, event);
+    let stored = state.core.catalog().app(&id).ok_or(DispatchError::Internal)?;
+    Ok(response::with_deployment(&plan, &definition(call, stored)))
+}
+
+pub(super) fn announce(state: &mut State, call: &Call, id: &PathId, event: &'static str) {
+    let fields = json!({ "clientIp": call.ip, "uri": call.uri.path() });
+    state.events.push(Notification::of_app(event, id, fields));
+}
+
+fn definition(call: &Call, pod: &App) -> Value {
+    pod.to_pod_json(Embeds::NONE.and(&call.parameters("embed")).mezzo)
+}
+
+fn visible_pods<'a>(
+    state: &'a State,
+    call: &Call,
+) -> Result<impl Iterator<Item = &'a Arc<App>>, ApiError> {
+    Ok(call.visible_apps(state)?.into_iter().filter(|app| app.is_pod()))
+}
+
+fn visible_pod<'a>(state: &'a State, call: &Call) -> Result<&'a Arc<App>, ApiError> {
+    call.visible_app(state).ok().filter(|app| app.is_pod()).ok_or(ApiError::UnknownPod(call.id()?))
+}
+
+fn managed_pod(state: &State, call: &Call) -> Result<PathId, ApiError> {
+    let app = call.managed_app(state)?;
+    if app.is_pod() { Ok(app.id.clone()) } else { Err(ApiError::UnknownPod(app.id.clone())) }
+}

@@ -1,0 +1,66 @@
+//! Builds successful responses.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+
+use axum::response::{IntoResponse, Response};
+use http::header::{CONTENT_TYPE, LOCATION, WARNING};
+use http::{HeaderValue, StatusCode};
+use mezzo_apps_core::Plan;
+use serde::{Serialize, Serializer};
+use serde_json::json;
+
+pub(crate) const EVENT_STREAM: &str = "text/event-stream";
+
+/// A list that builds each item only when it is written, because a tree of values takes ten times the memory of its
+/// JSON. It can be serialized once.
+pub(crate) struct Lazy<I>(Cell<Option<I>>);
+
+impl<I> Lazy<I> {
+    pub(crate) fn new(items: I) -> Self {
+        Self(Cell::new(Some(items)))
+    }
+}
+
+impl<I: Iterator<Item: Serialize>> Serialize for Lazy<I> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.0.take().into_iter().flatten())
+    }
+}
+
+pub(crate) fn json(value: &impl Serialize) -> Response {
+    match serde_json::to_vec(value) {
+        Ok(body) => ([(CONTENT_TYPE, "application/json")], body).into_response(),
+        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
+    }
+}
+
+/// Returns `[items]`.
+pub(super) fn array(items: impl Iterator<Item: Serialize>) -> Response {
+    json(&Lazy::new(items))
+}
+
+/// Returns `{key: [items]}`.
+pub(super) fn list(key: &str, items: impl Iterator<Item: Serialize>) -> Response {
+    json(&BTreeMap::from([(key, Lazy::new(items))]))
+}
+
+pub(super) fn deployment(plan: &Plan) -> Response {
+    with_deployment(plan, &json!({ "version": plan.version, "deploymentId": plan.id.to_string() }))
+}
+
+pub(super) fn with_deployment(plan: &Plan, body: &impl Serialize) -> Response {
+    let mut response =
+        ([("marathon-deployment-id", plan.id.to_string())], json(body)).into_response();
+    // Some of Marathon's clients refuse unknown fields in the body, and proxies limit the size of the headers.
+    if let Some(warning) = plan.warnings.first()
+        && let Ok(value) = HeaderValue::try_from(format!("299 - {warning:?}"))
+    {
+        response.headers_mut().insert(WARNING, value);
+    }
+    response
+}
+
+pub(super) fn created(location: String, response: Response) -> Response {
+    (StatusCode::CREATED, [(LOCATION, location)], response).into_response()
+}

@@ -1,0 +1,102 @@
+//! `/v2/tasks` and `/v2/apps/ID/tasks`.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use axum::response::{IntoResponse, Response};
+use mezzo_apps_core::{Change, Command, Instance, InstanceId};
+use mezzo_apps_model::{App, Invalid};
+use mezzo_sdk::v1::TaskState;
+use serde_json::{Value, json};
+
+use super::{ApiError, Call, Permissions, Reply, changes, response};
+use crate::leader::State;
+use crate::view;
+
+pub(super) fn list_in_group(state: &State, call: &Call) -> Reply {
+    Ok(list(state, call, &call.listed_apps(state)?))
+}
+
+pub(super) fn list_of_app(state: &State, call: &Call) -> Reply {
+    Ok(list(state, call, &[call.visible_app(state)?]))
+}
+
+fn list(state: &State, call: &Call, apps: &[&Arc<App>]) -> Response {
+    if call.wants_text {
+        return String::from_iter(apps.iter().map(|app| view::tasks_as_text(&state.core, app)))
+            .into_response();
+    }
+    let names = [call.parameters("status"), call.parameters("status[]")].concat();
+    let states = BTreeSet::from_iter(
+        names
+            .iter()
+            .filter_map(|name| TaskState::from_str_name(&format!("TASK_{}", name.to_uppercase()))),
+    );
+    let instances = apps
+        .iter()
+        .flat_map(|app| state.core.instances(&app.id).chain(state.core.reservations(&app.id)));
+    let selected =
+        instances.filter(|instance| states.is_empty() || states.contains(&instance.task.state));
+    response::list("tasks", selected.map(view::task))
+}
+
+pub(super) fn kill_of_app(state: &mut State, call: &mut Call) -> Reply {
+    let app = call.managed_app(state)?;
+    let host = call.parameter("host").filter(|host| host != "*");
+    let is_selected =
+        |instance: &&Instance| host.as_ref().is_none_or(|host| *host == instance.agent.hostname);
+    let instances =
+        state.core.instances(&app.id).chain(state.core.reservations(&app.id)).filter(is_selected);
+    let ids = instances.map(|instance| instance.id.clone()).collect();
+    kill(state, call, ids, |tasks| json!({ "tasks": tasks }))
+}
+
+pub(super) fn kill_one(state: &mut State, call: &mut Call) -> Reply {
+    let app = call.managed_app(state)?;
+    let id = InstanceId::parse(call.item())
+        .filter(|id| id.app == app.id && state.core.instance(id).is_some());
+    let id = id.ok_or_else(|| ApiError::UnknownTask(call.item().to_owned()))?;
+    kill(state, call, vec![id], |tasks| json!({ "task": tasks[0] }))
+}
+
+/// Ignores tasks that have already ended, as Marathon does.
+pub(super) fn kill_listed(state: &mut State, call: &mut Call) -> Reply {
+    let body = call.take_body()?;
+    let listed =
+        body["ids"].as_array().ok_or_else(|| Invalid::at("/ids", "must be a list of task ids"))?;
+    let mut ids = BTreeSet::new();
+    for (index, id) in listed.iter().enumerate() {
+        let id = id.as_str().and_then(InstanceId::parse);
+        let id = id.ok_or_else(|| {
+            Invalid::at(format!("/ids({index})"), "must be the id of an app's task")
+        })?;
+        call.caller.check_manage(&id.app)?;
+        if state.core.instance(&id).is_some() {
+            ids.insert(id);
+        }
+    }
+    kill(state, call, Vec::from_iter(ids), |tasks| json!({ "tasks": tasks }))
+}
+
+/// `wrap` builds the response from the list of killed tasks.
+fn kill(
+    state: &mut State,
+    call: &Call,
+    instances: Vec<InstanceId>,
+    wrap: fn(Value) -> Value,
+) -> Reply {
+    match (call.flag("scale"), call.flag("wipe")) {
+        (true, true) => Err(ApiError::ScaleAndWipe),
+        (true, false) => Ok(response::deployment(&*changes::deploy(
+            state,
+            call,
+            Change::KillAndScale(instances),
+        )?)),
+        (false, wipe) => {
+            let tasks =
+                instances.iter().filter_map(|id| state.core.instance(id)).map(view::task).collect();
+            state.core.execute(state.now(), Command::Kill { instances, wipe })?;
+            Ok(response::json(&wrap(tasks)))
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! The addresses at which the instances of an app serve.
+
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+
+use mezzo_apps_core::{AgentProfile, Instance, Scheduler};
+use mezzo_apps_model::routing::{Endpoint, Endpoints, Rule, Update};
+use mezzo_apps_model::{App, PathId, RouteKey};
+use mezzo_scheduler_shell::join_host_port;
+
+/// Describes the current state of an app.
+pub(crate) fn update(core: &Scheduler, id: &PathId) -> Update {
+    let mut update = update_for_routers(core, id);
+    if let Update::App(endpoints) = &mut update {
+        endpoints.instances.extend(core.instances(id).map(|instance| Endpoint {
+            task_id: instance.task_id().to_string(),
+            addresses: addresses(instance),
+            healthy: instance.task.health.healthy,
+            ready: instance.is_ready(),
+            suspect: instance.is_suspect(),
+            draining: instance.task.stopping,
+        }));
+    }
+    update
+}
+
+/// Like [`update`], without the instances, which routers need not know.
+pub(crate) fn update_for_routers(core: &Scheduler, id: &PathId) -> Update {
+    if core.catalog().app(id).is_some() {
+        return Update::App(of_routes(core, id));
+    }
+    if !core.is_held(id) {
+        return Update::Removed { id: id.clone() };
+    }
+    let mut addresses = BTreeSet::new();
+    for (agent, ports) in core.strays(id) {
+        addresses.extend(ports.iter().map(|port| host_address(agent, *port)));
+    }
+    Update::Undefined { id: id.clone(), addresses }
+}
+
+/// Returns the published routes of an app, and their suspect backends.
+pub(crate) fn of_routes(core: &Scheduler, id: &PathId) -> Endpoints {
+    let suspects =
+        core.instances(id).filter(|instance| instance.is_suspect() && instance.is_routed());
+    let suspects = suspects.flat_map(addresses).flatten().collect();
+    Endpoints { suspects, ..Endpoints::new(id.clone(), rules(core, id)) }
+}
+
+/// Returns the published routes of an app with their backends.
+pub(crate) fn rules(core: &Scheduler, id: &PathId) -> Vec<Rule> {
+    let routes = Vec::from_iter(core.catalog().published_routes(id));
+    let app = match core.catalog().app(id) {
+        Some(app) if !routes.is_empty() => app,
+        _ => return Vec::new(),
+    };
+    let mut rules = Vec::from_iter(routes.iter().map(|route| Rule {
+        key: route.key(),
+        protocol: route.protocol,
+        timeout: route.timeout,
+        backends: Vec::new(),
+    }));
+    let mut by_version = BTreeMap::new();
+    for instance in core.instances(id).filter(|instance| instance.is_routed()) {
+        let former = by_version
+            .entry(instance.app.version)
+            .or_insert_with(|| former_port_indexes(core, &instance.app, app));
+        let addresses = addresses(instance);
+        for (route, rule) in routes.iter().zip(&mut rules) {
+            let index = former.get(&rule.key).copied().unwrap_or(route.port_index);
+            rule.backends.extend(addresses.get(index).cloned().flatten());
+        }
+    }
+    rules
+}
+
+/// An update may have reordered the ports, so an outdated instance keeps the ports that it was started with.
+fn former_port_indexes(
+    core: &Scheduler,
+    started: &App,
+    current: &App,
+) -> BTreeMap<RouteKey, usize> {
+    if started.config_version() == current.config_version() {
+        return BTreeMap::new();
+    }
+    let labeled = core.catalog().label_routes(started).routes;
+    let routes = started.mezzo.routes.iter().chain(&labeled);
+    routes.map(|route| (route.key(), route.port_index)).collect()
+}
+
+/// Returns `host:port` for each port of an instance. A port without a host port is reached at the container's address.
+pub(crate) fn addresses(instance: &Instance) -> Vec<Option<String>> {
+    let Instance { app, agent, task, .. } = instance;
+    let own_ip =
+        LazyCell::new(|| if app.has_routable_address() { task.addresses.first() } else { None });
+    let ports = app.assigned_ports(&task.ports).into_iter().map(|port| match port.host_port {
+        // Any other address, such as 127.0.0.1 or Docker's 172.17.0.1, could lead a router to its own machine.
+        Some(_) if port.host_ip.is_some_and(|ip| agent.ip != Some(ip)) => None,
+        Some(port) => Some(host_address(agent, port)),
+        None => own_ip.map(|ip| SocketAddr::new(*ip, port.container_port).to_string()),
+    });
+    ports.collect()
+}
+
+fn host_address(agent: &AgentProfile, port: u16) -> String {
+    match agent.ip.filter(|ip| !ip.is_unspecified()) {
+        Some(ip) => SocketAddr::new(ip, port).to_string(),
+        None => join_host_port(&agent.hostname, port),
+    }
+}

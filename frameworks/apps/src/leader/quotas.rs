@@ -1,0 +1,51 @@
+//! Reads the quota limits and their usage from the master.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use mezzo_apps_core::{QuotaUsage, Quotas};
+use mezzo_sdk::{Master, OperatorError};
+use serde::Deserialize;
+use tokio::time::timeout;
+
+/// Maximum time for which a round waits for the answer.
+const READ_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum QuotaError {
+    #[error("the master did not answer within {} s", READ_TIMEOUT.as_secs())]
+    Timeout,
+    #[error(transparent)]
+    Request(#[from] OperatorError),
+    #[error("the master's list of roles is invalid")]
+    Answer(#[from] serde_json::Error),
+}
+
+#[derive(Deserialize)]
+struct Answer {
+    roles: Vec<Role>,
+}
+
+#[derive(Deserialize)]
+struct Role {
+    name: String,
+    quota: Quota,
+}
+
+#[derive(Deserialize)]
+struct Quota {
+    limit: BTreeMap<String, f64>,
+    consumed: BTreeMap<String, f64>,
+}
+
+/// Returns the usage of the roles that the scheduler may view.
+pub(super) async fn read(master: &Master) -> Result<Quotas, QuotaError> {
+    let body =
+        timeout(READ_TIMEOUT, master.roles_json()).await.map_err(|_| QuotaError::Timeout)??;
+    let answer: Answer = serde_json::from_slice(&body)?;
+    let mut quotas = Quotas::new();
+    for Role { name, quota } in answer.roles {
+        quotas.insert(name, QuotaUsage { limits: quota.limit, consumed: quota.consumed });
+    }
+    Ok(quotas)
+}

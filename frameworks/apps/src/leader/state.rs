@@ -1,0 +1,217 @@
+//! The state that the leader's loop shares with request handlers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use mezzo_apps_certificates::Certificates;
+use mezzo_apps_core::{Config, Input, RestoreError, Scheduler};
+use mezzo_apps_model::routing::{PortRanges, RouterSettings, Update, WakeState};
+use mezzo_apps_model::{PathId, Route, Settings};
+use mezzo_scheduler_shell::{Clock, Term, join_host_port};
+use mezzo_sdk::state::{Entry, StateError};
+use mezzo_sdk::{Event, v1};
+use mezzo_telemetry::chain;
+use mezzo_types::Now;
+use serde_json::json;
+use tokio::time::Instant;
+
+use super::subscribers::Subscribers;
+use super::usage::UsageReader;
+use crate::endpoints;
+use crate::routers::Fleet;
+use crate::server::Node;
+use crate::tls::Driver;
+use crate::view::Notification;
+
+pub(crate) struct State {
+    pub(crate) node: Arc<Node>,
+    pub(crate) core: Scheduler,
+    pub(crate) certificates: Certificates,
+    certificate_driver: Driver,
+    pub(super) usage_reader: UsageReader,
+    pub(crate) settings: Settings,
+    /// `host:port` of the master while the scheduler is subscribed.
+    pub(crate) master: Option<String>,
+    pub(crate) subscribers: Subscribers,
+    /// True if routers must confirm the updates since the last checkpoint.
+    pub(crate) needs_checkpoint: bool,
+    /// True from a restore of the masters until the subscribers have been told that the recovery has ended.
+    pub(crate) is_recovering: bool,
+    /// The agents whose tasks the core has seen since a restore of the masters.
+    pub(crate) verified_hosts: BTreeSet<String>,
+    /// The states that the routers were last given, for the apps that may sleep.
+    pub(super) wake_states: BTreeMap<PathId, WakeState>,
+    /// Events of the current round.
+    pub(crate) events: Vec<Notification>,
+    /// True if the leadership ends after the current round.
+    pub(crate) abdicates: bool,
+    clock: Clock,
+}
+
+impl State {
+    pub(super) fn restore(
+        node: Arc<Node>,
+        mut entries: Vec<Entry>,
+        is_from_backup: bool,
+        disk_shortage: Option<String>,
+    ) -> Result<Self, RestoreError> {
+        let (certificate_driver, certificates) =
+            Driver::restore(&mut entries, disk_shortage.as_deref());
+        let flags = &node.flags;
+        let tcp_ports = if flags.is_dev { PortRanges::all() } else { PortRanges::default() };
+        let config = Config {
+            framework_name: flags.framework_name.clone(),
+            default_role: flags.mesos_role.clone(),
+            new_group_enforce_role: flags.new_group_enforce_role == "top",
+            principal: node.replica.principal.as_ref().map(ToString::to_string),
+            preempt: flags.preempt,
+            no_launches: flags.shell.no_launches || disk_shortage.is_some(),
+            disk_shortage,
+            service_ports: flags.local_port_min..=flags.local_port_max,
+            haproxy_group: flags.haproxy_group.clone(),
+            default_router_settings: RouterSettings { tcp_ports },
+            deployments_max: flags.max_running_deployments,
+            launch_timeout: flags.task_launch_timeout,
+            ..Config::default()
+        };
+        let settings = Settings {
+            default_role: flags.mesos_role.clone(),
+            default_network_name: flags.default_network_name.clone(),
+            new_group_enforce_role: config.new_group_enforce_role,
+        };
+        let clock = Clock::start();
+        let seed = uuid::Uuid::new_v4().as_u64_pair().into();
+        let records = entries.into_iter().map(|entry| (entry.key, entry.value.into()));
+        let core = Scheduler::restore(config, clock.now(), seed, records, is_from_backup)?;
+        for error in core.unreadable_records() {
+            tracing::error!(error = %chain(error), "the app scheduler continues without a record");
+        }
+        let is_recovering = core.is_recovering(clock.now());
+        let term = uuid::Uuid::new_v4().as_u64_pair().0;
+        let has_routes = core.catalog().all_routes().next().is_some();
+        node.routers.change(|fleet| *fleet = Fleet::new(Instant::now(), term, has_routes));
+        Ok(Self {
+            needs_checkpoint: false,
+            is_recovering,
+            core,
+            certificates,
+            certificate_driver,
+            usage_reader: UsageReader::default(),
+            verified_hosts: BTreeSet::new(),
+            node,
+            settings,
+            master: None,
+            subscribers: Subscribers::new(),
+            wake_states: BTreeMap::new(),
+            events: Vec::new(),
+            abdicates: false,
+            clock,
+        })
+    }
+
+    pub(crate) fn now(&self) -> Now {
+        self.clock.now()
+    }
+
+    pub(super) fn deadline(&self) -> Instant {
+        let latest = self.certificate_driver.deadline(&self.certificates, self.now().into());
+        self.core.poll_timeout().map_or(latest, |time| self.clock.instant(time).min(latest))
+    }
+
+    /// Passes an event of the master to the core.
+    pub(super) fn handle(&mut self, event: Event) {
+        let input = match event {
+            Event::Subscribed { framework_id, master } => {
+                let region = master.as_ref().and_then(region_of);
+                self.master = Some(master.and_then(address_of).unwrap_or_default());
+                self.events.push(Notification::public(
+                    "scheduler_reregistered_event",
+                    json!({ "master": self.master }),
+                ));
+                Input::Subscribed { id: (&framework_id).into(), region }
+            }
+            Event::Disconnected { reason } => {
+                tracing::warn!(reason, "the app scheduler lost its connection to the master");
+                self.master = None;
+                self.events.push(Notification::public("scheduler_disconnected_event", json!({})));
+                Input::Disconnected
+            }
+            Event::Offers(offers) => Input::Offers(offers),
+            Event::InverseOffers(offers) => Input::InverseOffers(offers),
+            Event::InverseRescinded(id) => Input::InverseRescinded((&id).into()),
+            Event::AgentConditions(conditions) => Input::AgentConditions(conditions),
+            Event::Update(status) => Input::Update(status),
+            Event::Failure { agent_id: Some(id), executor_id: None, .. } => {
+                Input::AgentRemoved((&id).into())
+            }
+            Event::Message { agent_id, executor_id, data } => {
+                let fields = json!({ "executorId": executor_id.value, "slaveId": agent_id.value, "message": data });
+                return self
+                    .events
+                    .push(Notification::restricted("framework_message_event", fields));
+            }
+            _ => return,
+        };
+        self.core.handle(self.now(), input);
+    }
+
+    /// Sends the routes and instances of an app to the routers and the other subscribers.
+    pub(super) fn send_endpoints(&mut self, id: &PathId) {
+        let is_sleeping = self.core.is_sleeping(id);
+        if is_sleeping || !self.core.can_wake(id) {
+            self.wake_states.remove(id);
+        }
+        let routers = &self.node.routers;
+        let keys = Vec::from_iter(self.core.catalog().published_routes(id).map(Route::key));
+        if !keys.is_empty() || routers.read(|fleet| fleet.counters.has_routes(id)) {
+            routers.change(|fleet| {
+                fleet.set_sleeping(id, is_sleeping && !keys.is_empty());
+                fleet.counters.set_routes(id, keys);
+            });
+            self.needs_checkpoint = true;
+        }
+        self.subscribers.send_to_routers(&self.update_for_routers(id));
+        self.subscribers.send_endpoints(id, || endpoints::update(&self.core, id));
+    }
+
+    /// Stores and orders certificates for the routes of this round, and sends the changes to the routers.
+    pub(super) async fn update_certificates(&mut self, term: &mut Term) -> Result<(), StateError> {
+        let now = self.now().into();
+        let certificates = &mut self.certificates;
+        certificates.set_recovering(self.is_recovering || self.core.held().next().is_some());
+        for update in self.certificate_driver.finish_round(certificates, now, term).await? {
+            self.subscribers.send_certificate(update);
+            self.needs_checkpoint = true;
+        }
+        Ok(())
+    }
+
+    /// Asks the routers to confirm the updates so far, unless the last checkpoint covers them.
+    pub(super) fn send_checkpoint(&mut self) {
+        if std::mem::take(&mut self.needs_checkpoint) {
+            self.node.routers.change(Fleet::advance_checkpoint);
+            let checkpoint = self.node.routers.read(Fleet::checkpoint);
+            self.subscribers.send_to_routers(&Update::Checkpoint(checkpoint));
+        }
+    }
+
+    /// Sends the events of a round that has been stored.
+    pub(super) fn finish_round(&mut self) {
+        self.send_checkpoint();
+        let time = self.now().into();
+        let detached = self.subscribers.remove_closed();
+        for event in std::mem::take(&mut self.events).into_iter().chain(detached) {
+            self.subscribers.send_event(event, time);
+        }
+        self.subscribers.send_change();
+    }
+}
+
+fn address_of(master: v1::MasterInfo) -> Option<String> {
+    let address = master.address?;
+    Some(join_host_port(&address.hostname.or(address.ip)?, address.port.try_into().ok()?))
+}
+
+fn region_of(master: &v1::MasterInfo) -> Option<String> {
+    Some(master.domain.as_ref()?.fault_domain.as_ref()?.region.name.clone())
+}

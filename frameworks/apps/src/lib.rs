@@ -1,0 +1,34 @@
+//! The app scheduler, `mezzo marathon`: the I/O shell around `mezzo-apps-core`.
+//!
+//! `mezzo-scheduler-shell` elects the leading copy, and runs the loop around the core.
+//!
+//! | Module | Contents |
+//! |---|---|
+//! | `flags`, `server` | settings, ports and startup |
+//! | `leader` | the core's effects: storage, calls to the master, events, DNS names |
+//! | `embedded_router` | the router in this process |
+//! | `api` | handlers of `/v2` and of Mezzo's own API, and their permissions |
+//! | `view` | Marathon's JSON |
+//! | `endpoints` | addresses of instances |
+//! | `routers` | the routers' reports, and waiting for them |
+//! | `tls` | certificates of routes, from ACME and from secrets |
+//! | `master_hosts` | names of the masters, which routes must not take |
+//! | `metrics` | counters and gauges |
+
+mod api;
+mod embedded_router;
+mod endpoints;
+mod error;
+mod flags;
+mod leader;
+mod master_hosts;
+mod metrics;
+mod routers;
+mod server;
+mod tls;
+mod view;
+
+pub use api::selector::{LabelSelector, SelectorError};
+pub use error::MarathonError;
+pub use flags::Flags;
+pub use server::Server;

@@ -1,0 +1,157 @@
+//! Merges the routes of apps into the router's table. Several apps of a group may share a route.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::FutureExt;
+use mezzo_apps_model::routing::{RouteProblem, WakeState};
+use mezzo_apps_model::{PathId, RouteKey, RouteProtocol};
+use mezzo_router::{InvalidRoute, OnDemand, Route, RouteKey as TableKey, Router};
+use tokio::task::unconstrained;
+
+use super::AppRoutes;
+
+pub(crate) struct Table {
+    router: Router,
+    apps: BTreeMap<PathId, AppRoutes>,
+    /// The apps that have each route.
+    owners: BTreeMap<RouteKey, BTreeSet<PathId>>,
+    /// The backends that have left an app's routes, and may still have requests.
+    retired: BTreeSet<String>,
+    refused: BTreeMap<RouteKey, InvalidRoute>,
+    version: u64,
+}
+
+impl Table {
+    pub(super) fn new(router: Router) -> Self {
+        Self {
+            router,
+            apps: BTreeMap::new(),
+            owners: BTreeMap::new(),
+            retired: BTreeSet::new(),
+            refused: BTreeMap::new(),
+            version: 0,
+        }
+    }
+
+    /// Returns the number of changes so far.
+    pub(super) fn version(&self) -> u64 {
+        self.version
+    }
+
+    pub(crate) fn apps(&self) -> &BTreeMap<PathId, AppRoutes> {
+        &self.apps
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.owners.len()
+    }
+
+    /// Replaces the routes of an app.
+    pub(super) fn set(&mut self, id: &PathId, app: AppRoutes) {
+        if self.apps.get(id).map_or(app.rules.is_empty(), |old| *old == app) {
+            return;
+        }
+        self.version += 1;
+        let mut keys = BTreeSet::new();
+        for rule in self.apps.remove(id).unwrap_or_default().rules {
+            self.owners.entry(rule.key.clone()).or_default().remove(id);
+            self.retired.extend(rule.backends);
+            keys.insert(rule.key);
+        }
+        for rule in &app.rules {
+            self.owners.entry(rule.key.clone()).or_default().insert(id.clone());
+            for backend in &rule.backends {
+                self.retired.remove(backend);
+            }
+            keys.insert(rule.key.clone());
+        }
+        if !app.rules.is_empty() {
+            self.apps.insert(id.clone(), app);
+        }
+        for key in keys {
+            self.publish(key);
+        }
+    }
+
+    fn publish(&mut self, key: RouteKey) {
+        let table_key = match &key {
+            RouteKey::Http { host, path } => TableKey::http(host, path),
+            RouteKey::Tcp { port } => TableKey::Tcp { port: *port },
+        };
+        self.refused.remove(&key);
+        let owners = self.owners.get(&key).into_iter().flatten();
+        let apps = Vec::from_iter(owners.filter_map(|id| self.apps.get(id)));
+        if apps.is_empty() {
+            self.owners.remove(&key);
+            return self.router.remove(&table_key);
+        }
+        // The settings of the apps differ only while an update of their group arrives.
+        let mut route = Route { on_demand: self.on_demand(&key), ..Route::default() };
+        for rule in apps.iter().filter_map(|app| app.rule(&key)) {
+            route.backends.extend_from_slice(&rule.backends);
+            route.requires_tls |= rule.protocol == RouteProtocol::Https;
+            route.is_grpc |= rule.protocol == RouteProtocol::Grpc;
+            route.timeout = route.timeout.max(rule.timeout.map(|timeout| timeout.0));
+        }
+        match self.router.set(&table_key, &route) {
+            Ok(()) => self.router.set_suspects(&table_key, |backend| {
+                apps.iter().any(|app| app.suspects.contains(backend))
+            }),
+            Err(error) => {
+                tracing::warn!(route = %key, %error, "could not update a route");
+                self.refused.insert(key, error);
+            }
+        }
+    }
+
+    /// A shared route holds requests if any of its apps may sleep.
+    fn on_demand(&self, key: &RouteKey) -> Option<OnDemand> {
+        self.owners.get(key)?.iter().find_map(|id| {
+            let reason = match self.apps.get(id)?.wake? {
+                WakeState::Starting => "no instance is ready yet",
+                WakeState::NoCapacity => "it is waiting for resources",
+                WakeState::Failing => "its instances fail",
+            };
+            Some(OnDemand { app: id.to_string(), reason })
+        })
+    }
+
+    pub(super) fn backends(&self) -> impl Iterator<Item = &String> {
+        self.apps.values().flat_map(|app| &app.rules).flat_map(|rule| &rule.backends)
+    }
+
+    /// Returns the backends that have left the routes but still have requests. During the drain, the backends of the
+    /// routes count too.
+    pub(crate) fn busy_backends(&mut self, is_draining: bool) -> BTreeSet<String> {
+        let router = &self.router;
+        // Tokio would otherwise make this task yield after 128 backends, and the rest would seem busy.
+        let is_busy =
+            |backend: &String| unconstrained(router.idle(backend)).now_or_never().is_none();
+        self.retired.retain(is_busy);
+        let mut busy = self.retired.clone();
+        if is_draining {
+            busy.extend(self.backends().filter(|backend| is_busy(backend)).cloned());
+        }
+        busy
+    }
+
+    pub(crate) fn needs_certificates(&self) -> bool {
+        self.apps.values().flat_map(|app| &app.rules).any(|rule| rule.protocol.uses_tls())
+    }
+
+    pub(crate) fn tcp_ports(&self) -> BTreeSet<u16> {
+        let keys = self.owners.range(RouteKey::Tcp { port: 0 }..);
+        let ports = keys.filter_map(|(key, _)| match key {
+            RouteKey::Tcp { port } => Some(*port),
+            RouteKey::Http { .. } => None,
+        });
+        ports.collect()
+    }
+
+    pub(crate) fn problems(&self) -> impl Iterator<Item = RouteProblem> {
+        self.refused.iter().map(|(key, error)| RouteProblem {
+            route: Some(key.clone()),
+            message: format!("refused an update of the route: {error}"),
+        })
+    }
+}
