@@ -1,5 +1,5 @@
-//! Compiles `mezzo-helper` as a static program. Cargo cannot link a single target statically, nor embed a target in
-//! another, so this script calls cargo's `rustc` directly.
+//! Compiles `mezzo-helper` as a static program. Cargo cannot link a single target statically, nor
+//! embed a target in another, so this script calls cargo's `rustc` directly.
 
 use std::env::var_os;
 use std::path::Path;

@@ -1,8 +1,9 @@
 //! Compiles `mezzo-init`, which the launcher embeds.
 //!
-//! `mezzo-init` is not a cargo target, because a program without `std` needs `panic = "abort"`. Cargo sets the panic
-//! strategy for a whole profile, so the tests and every daemon would have to abort on panic too. Instead, this script
-//! calls cargo's `rustc` directly, with flags that produce a static program of a few kilobytes.
+//! `mezzo-init` is not a cargo target, because a program without `std` needs `panic = "abort"`.
+//! Cargo sets the panic strategy for a whole profile, so the tests and every daemon would have to
+//! abort on panic too. Instead, this script calls cargo's `rustc` directly, with flags that produce
+//! a static program of a few kilobytes.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -42,7 +43,8 @@ fn main() {
         "relocation-model=static",
         "link-arg=-nostartfiles",
         "link-arg=-static",
-        // Put headers, text and constants into one small segment, so that each process maps fewer pages.
+        // Put headers, text and constants into one small segment, so that each process maps fewer
+        // pages.
         "link-arg=-Wl,-z,noseparate-code,-z,norelro,-z,noexecstack,--build-id=none",
     ] {
         compiler.args(["-C", option]);

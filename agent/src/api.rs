@@ -53,8 +53,8 @@ use crate::view::View;
 /// Maximum size of an operator API request, in bytes. No operator call needs to be large.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 4 * 1024 * 1024;
 
-/// Maximum size of an executor's call, in bytes. SUBSCRIBE can be large, because it lists all unacknowledged tasks with
-/// their data.
+/// Maximum size of an executor's call, in bytes. SUBSCRIBE can be large, because it lists all
+/// unacknowledged tasks with their data.
 pub(crate) const MAX_EXECUTOR_BYTES: usize = 64 * 1024 * 1024;
 
 /// The Mesos release whose v1 API is served. Mesos clients use it to detect features.
@@ -98,8 +98,8 @@ impl Context {
         })
     }
 
-    /// Reserves the size of a decoded request in the API's memory budget. Dropping the returned `Charge` releases the
-    /// reservation, so keep it for as long as the request is in memory.
+    /// Reserves the size of a decoded request in the API's memory budget. Dropping the returned
+    /// `Charge` releases the reservation, so keep it for as long as the request is in memory.
     fn charge(&self, request: &impl Required) -> Result<Charge, HttpError> {
         Ok(self.budget.charge(memory_of(request))?)
     }
@@ -107,7 +107,8 @@ impl Context {
 
 #[cfg(test)]
 impl Context {
-    /// Creates the context of an agent with `view` and no containers. Must be called within a runtime.
+    /// Creates the context of an agent with `view` and no containers. Must be called within a
+    /// runtime.
     fn idle(view: View) -> Self {
         let missing_dir = std::path::Path::new("/nonexistent");
         let files = Files::new(view.clone(), missing_dir, Default::default(), OpenFiles::new(1024))

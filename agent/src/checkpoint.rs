@@ -15,8 +15,9 @@
 //! | `executors` | framework id, a zero byte, executor id | `ExecutorRecord` |
 //! | `descriptions` | framework id, a zero byte, task id or nothing, a zero byte, executor id or nothing | `DescriptionRecord` |
 //!
-//! Values are messages of `mezzo.storage.v1`. Ids contain no zero byte, because the master rejects control characters.
-//! `mezzo-agent-network` keeps the addresses of containers in a further column family.
+//! Values are messages of `mezzo.storage.v1`. Ids contain no zero byte, because the master rejects
+//! control characters. `mezzo-agent-network` keeps the addresses of containers in a further column
+//! family.
 
 pub(crate) mod marker;
 
@@ -59,8 +60,8 @@ pub enum CheckpointError {
     },
     #[error("{0} is the work directory of a master; choose a different --work-dir for the agent")]
     MasterWorkDir(PathBuf),
-    /// The store is missing, but sandboxes exist. Starting with an empty store would kill tasks that may still be
-    /// running.
+    /// The store is missing, but sandboxes exist. Starting with an empty store would kill tasks
+    /// that may still be running.
     #[error(
         "there are sandboxes in {work_dir}, but the agent's checkpoint records in {path} are \
          missing: restore the records from a backup, or set --work-dir to another directory to \
@@ -71,7 +72,8 @@ pub enum CheckpointError {
         "could not read the agent's checkpoint records; run `mezzo agent repair` to salvage them"
     )]
     Read(#[from] ReadError),
-    /// The record that lists the persistent volumes is unreadable. The agent cannot start without it.
+    /// The record that lists the persistent volumes is unreadable. The agent cannot start without
+    /// it.
     #[error(
         "could not read the record of the agent's reservations and volumes; run `mezzo agent repair` to \
          salvage the records"
@@ -101,8 +103,9 @@ pub(crate) fn layout() -> Layout {
     )
 }
 
-/// Returns whether `<work_dir>/slaves` has entries, which means that an agent ran tasks here before. Ignores
-/// `lost+found`, which exists if that directory is a mount point, and `.contexts`, which outlasts all sandboxes.
+/// Returns whether `<work_dir>/slaves` has entries, which means that an agent ran tasks here
+/// before. Ignores `lost+found`, which exists if that directory is a mount point, and `.contexts`,
+/// which outlasts all sandboxes.
 fn holds_sandboxes(work_dir: &Path) -> bool {
     let entries = work_dir.join("slaves").read_dir().into_iter().flatten().flatten();
     entries.map(|entry| entry.file_name()).any(|name| name != "lost+found" && name != ".contexts")
@@ -120,7 +123,8 @@ impl CheckpointStore {
         Self::open_with(work_dir, |path| Store::open(path, &layout()))
     }
 
-    /// Like [`Self::open`], but also succeeds on a full disk. The agent must run to kill the task that fills the disk.
+    /// Like [`Self::open`], but also succeeds on a full disk. The agent must run to kill the task
+    /// that fills the disk.
     pub(crate) fn open_or_wait_for_space(work_dir: &Path) -> Result<Self, CheckpointError> {
         Self::open_with(work_dir, |path| Store::open_or_wait_for_space(path, &layout()))
     }
@@ -225,8 +229,8 @@ impl CheckpointStore {
         Ok(checkpoint)
     }
 
-    /// Writes `batch` so that it survives a crash of this process. If the disk is full or slow, the store queues
-    /// the batch in memory instead, and calls `on_written` once the batch is written.
+    /// Writes `batch` so that it survives a crash of this process. If the disk is full or slow, the
+    /// store queues the batch in memory instead, and calls `on_written` once the batch is written.
     pub(crate) fn write(
         &self,
         batch: Batch,

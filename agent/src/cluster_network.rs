@@ -1,7 +1,8 @@
-//! Follows the leading master's stream `Names.Watch`, and passes its content to the tunnel, the eBPF maps and DNS.
+//! Follows the leading master's stream `Names.Watch`, and passes its content to the tunnel, the
+//! eBPF maps and DNS.
 //!
-//! The stream uses the connection of the agent's link and ends with the registration, so it needs no failure detector.
-//! Without a stream, everything stays as it is.
+//! The stream uses the connection of the agent's link and ends with the registration, so it needs
+//! no failure detector. Without a stream, everything stays as it is.
 //!
 //! - `topology`: settings and peers;
 //! - `addresses`: stable addresses and their names;
@@ -41,7 +42,8 @@ use crate::dns::{AgentDns, MasterDirectory, Registration};
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
 const ROOTLESS: &str = "the agent runs without root; start it as root to use the cluster network";
 
-/// Follows the leading master until the result is dropped. `address` is this machine's end of the tunnel.
+/// Follows the leading master until the result is dropped. `address` is this machine's end of the
+/// tunnel.
 pub(crate) fn start(
     containers: &Containerizer,
     dns: &AgentDns,
@@ -110,7 +112,8 @@ impl Follower {
             tracing::debug!(reason, "the stream of the cluster network broke");
             let pause = failures.add(opened.elapsed());
             if failures.are_lasting() {
-                // The network reports this as its problem until the next snapshot, and keeps its routes.
+                // The network reports this as its problem until the next snapshot, and keeps its
+                // routes.
                 let problem = format!("the agent gets no updates from the master: {reason}");
                 self.assign(Assignment::Refused(problem)).await;
             }
@@ -142,7 +145,8 @@ impl Follower {
         let mut topology = Topology::default();
         let mut gateway = self.gateway.clone();
         loop {
-            // All arms are cancel-safe. A response is applied outside of them, so it is never applied in part.
+            // All arms are cancel-safe. A response is applied outside of them, so it is never
+            // applied in part.
             let response = tokio::select! {
                 biased;
                 () = self.registration_ended() => return Ok(()),

@@ -23,14 +23,15 @@ use tokio::task::JoinSet;
 use self::cache_file::CacheFile;
 use crate::flags::Flags;
 
-/// File in the runtime directory with the address for the host. A restarted agent takes the same address, because running
-/// tasks still have it in their `resolv.conf`.
+/// File in the runtime directory with the address for the host. A restarted agent takes the same
+/// address, because running tasks still have it in their `resolv.conf`.
 const ADDRESS_FILE: &str = "dns-address";
 
 /// Name of the host's sockets in the [`SocketStore`].
 const HOST_SOCKETS: &str = "host";
 
-/// Receive buffer of a UDP socket: room for about 2,500 queries during a restart, ten times the kernel's default.
+/// Receive buffer of a UDP socket: room for about 2,500 queries during a restart, ten times the
+/// kernel's default.
 const RECEIVE_BUFFER_BYTES: usize = 1 << 20;
 
 /// The agent's DNS server.
@@ -42,7 +43,8 @@ pub(crate) struct AgentDns {
     /// The address for the host's network; `None` if port 53 is taken.
     pub(crate) host_address: Option<IpAddr>,
     pub(crate) stable_names: StableNames,
-    /// An address of the host that tasks on the built-in networks reach, once the server listens on such a network.
+    /// An address of the host that tasks on the built-in networks reach, once the server listens on
+    /// such a network.
     pub(crate) gateway: watch::Sender<Option<Ipv4Addr>>,
     /// Serves the host until it is dropped.
     host_task: JoinSet<()>,

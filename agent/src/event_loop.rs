@@ -1,8 +1,9 @@
 //! The agent's event loop: feeds inputs to the core and carries out its effects.
 //!
-//! One task owns the core. Each round handles a bounded number of inputs, drains the core's effects, writes all records
-//! as one batch, and carries out the effects that are not waiting for a write. While the store is busy with a batch,
-//! the records of all later rounds are merged into the next batch.
+//! One task owns the core. Each round handles a bounded number of inputs, drains the core's
+//! effects, writes all records as one batch, and carries out the effects that are not waiting for a
+//! write. While the store is busy with a batch, the records of all later rounds are merged into the
+//! next batch.
 
 mod cpu_sampler;
 mod effects;
@@ -49,16 +50,17 @@ use crate::view::View;
 pub(crate) const CONTAINER_EVENTS_MAX: usize = 1024;
 /// Capacity of the queue of master messages; the connection waits when it is full.
 pub(crate) const LINK_EVENTS_MAX: usize = 1024;
-/// Maximum number of inputs per iteration of the event loop. The inputs of one iteration share one checkpoint write, so
-/// a higher value saves writes but delays replies.
+/// Maximum number of inputs per iteration of the event loop. The inputs of one iteration share one
+/// checkpoint write, so a higher value saves writes but delays replies.
 const INPUTS_PER_ROUND: usize = 256;
-/// Maximum bytes of master messages per iteration of the event loop. Each iteration makes one checkpoint write, so this
-/// bounds the size of that write.
+/// Maximum bytes of master messages per iteration of the event loop. Each iteration makes one
+/// checkpoint write, so this bounds the size of that write.
 const BYTES_PER_ROUND: usize = 4 << 20;
-/// Bytes of master messages that may arrive during one checkpoint write. Beyond that, the agent treats the disk as
-/// full, because the effects of these messages wait in memory.
+/// Bytes of master messages that may arrive during one checkpoint write. Beyond that, the agent
+/// treats the disk as full, because the effects of these messages wait in memory.
 const BYTES_PER_WRITE: usize = 64 << 20;
-/// Time after which the agent checks whether a pending write has hit a full disk. The store does not report that.
+/// Time after which the agent checks whether a pending write has hit a full disk. The store does
+/// not report that.
 const FULL_DISK_CHECK_DELAY: Duration = Duration::from_secs(1);
 /// Maximum time that a leaving agent waits for the master to confirm by closing the link.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -70,8 +72,8 @@ pub enum Shutdown {
     Stop,
     /// Leave the cluster: notify the master, kill every task, and discard the agent's identity.
     Leave,
-    /// Leave the cluster like `Leave`, but kill the tasks first and notify the master last. If the agent process is
-    /// killed before it has left, its next start recovers the remaining tasks.
+    /// Leave the cluster like `Leave`, but kill the tasks first and notify the master last. If the
+    /// agent process is killed before it has left, its next start recovers the remaining tasks.
     EndTasksAndLeave,
     /// Like `EndTasksAndLeave`, but give each task its own grace period, up to this maximum.
     DrainAndLeave(Duration),
@@ -125,7 +127,8 @@ pub(crate) struct Inbox {
 struct EventLoop {
     agent: Agent,
     outbox: Outbox<Action>,
-    /// Position of the latest checkpoint write, which equals the number of `Persist` effects so far.
+    /// Position of the latest checkpoint write, which equals the number of `Persist` effects so
+    /// far.
     position: Position,
     unwritten: Option<UnwrittenChanges>,
     link: Option<(LinkId, LinkHandle)>,
@@ -135,12 +138,13 @@ struct EventLoop {
     volume_creator: VolumeCreator,
     cpu_sampler: CpuSampler,
     sync_progress: watch::Sender<SyncProgress>,
-    /// True if the last `Input::DiskSpace` told the core that the disk has too little space for new work.
+    /// True if the last `Input::DiskSpace` told the core that the disk has too little space for new
+    /// work.
     is_disk_short: bool,
     full_disk: FullDisk,
     left: Option<Option<String>>,
-    /// True if an effect completed synchronously and its result was passed to the core. The core must then be polled
-    /// for effects again.
+    /// True if an effect completed synchronously and its result was passed to the core. The core
+    /// must then be polled for effects again.
     needs_poll: bool,
     /// Bytes of messages received from the master in this iteration of the event loop.
     received_bytes: usize,
@@ -194,15 +198,17 @@ impl Agent {
             }
             let timeout = event_loop.agent.core.poll_timeout();
             tokio::select! {
-                // Cancel-safe: a message is either returned or stays in the channel. If the channel closes, the event
-                // loop continues without a master, because containers still need the event loop.
+                // Cancel-safe: a message is either returned or stays in the channel. If the channel
+                // closes, the event loop continues without a master, because containers still need
+                // the event loop.
                 Some(event) = inbox.links.recv() => event_loop.handle_link_event(event),
                 // Cancel-safe, as above.
                 event = inbox.containers.recv() => match event {
                     Some(event) => event_loop.handle_container_event(event),
                     None => return Err(LoopError::Containers),
                 },
-                // Cancel-safe, as above. The event loop continues if the API has shut down and the channel is closed.
+                // Cancel-safe, as above. The event loop continues if the API has shut down and the
+                // channel is closed.
                 Some(message) = inbox.executors.recv(), if event_loop.executors.has_capacity() => {
                     event_loop.handle_executor_message(message);
                 }
@@ -229,7 +235,8 @@ impl Agent {
                 () = sleep_until(event_loop.agent.clock, timeout) => event_loop.handle_timeout(),
                 () = tokio::time::sleep(FULL_DISK_CHECK_DELAY), if event_loop.outbox.needs_review() => {}
                 () = heartbeat.due() => {}
-                // `shutdown_requested` keeps this future from being polled again after it has resolved.
+                // `shutdown_requested` keeps this future from being polled again after it has
+                // resolved.
                 request = &mut shutdown, if !shutdown_requested => {
                     shutdown_requested = true;
                     match request {
@@ -289,7 +296,8 @@ impl EventLoop {
     fn handle_timeout(&mut self) {
         let now = self.agent.clock.now();
         let load = &mut self.agent.port_load;
-        // Probing the ephemeral ports takes hundreds of system calls, so skip it unless an executor's fate depends on it.
+        // Probing the ephemeral ports takes hundreds of system calls, so skip it unless an
+        // executor's fate depends on it.
         if load.check_overload()
             || !self.executors.has_capacity()
             || self.agent.core.has_overdue_executor(now) && load.lacks_ephemeral_ports()
@@ -396,8 +404,8 @@ impl EventLoop {
                         self.add_to_batch(&mut batch, change);
                     }
                 }
-                // Answer the master's ping at once, without waiting for pending checkpoint writes. A pong only shows
-                // that the event loop is alive, so it depends on no record.
+                // Answer the master's ping at once, without waiting for pending checkpoint writes.
+                // A pong only shows that the event loop is alive, so it depends on no record.
                 effect if is_pong(&effect) => self.carry_out(Action::Effect(Box::new(effect))),
                 // A slow disk must not prolong a throttle.
                 effect @ (Effect::SampleCpu | Effect::Throttle(_)) => {
@@ -422,7 +430,8 @@ impl EventLoop {
             unwritten.changes.append(batch);
             unwritten.sync |= sync;
         }
-        // Give the store one batch at a time. Its queue is bounded, and a framework can cause writes at any rate.
+        // Give the store one batch at a time. Its queue is bounded, and a framework can cause
+        // writes at any rate.
         if !self.outbox.is_writing() {
             self.write()?;
         }
@@ -444,7 +453,8 @@ impl EventLoop {
         {
             self.bypass_full_disk();
         }
-        // Start the volume removals only now, so that all DESTROY operations of this round share their disk syncs.
+        // Start the volume removals only now, so that all DESTROY operations of this round share
+        // their disk syncs.
         self.agent.volumes.start_removals();
         Ok(())
     }

@@ -1,4 +1,5 @@
-//! The agent's command-line flags. Names match Mesos where Mesos has the flag; underscores work too.
+//! The agent's command-line flags. Names match Mesos where Mesos has the flag; underscores work
+//! too.
 
 pub(crate) mod access;
 mod disks;
@@ -37,7 +38,8 @@ use crate::flags::networks::NetworkFlags;
 use crate::flags::parsers::{LocalUser, duration_at_least, local_user, parse_resolver};
 use crate::flags::sandboxes::SandboxFlags;
 
-/// Minimum of the intervals at which the agent checks its disks; more frequent checks are not worth their cost.
+/// Minimum of the intervals at which the agent checks its disks; more frequent checks are not worth
+/// their cost.
 const DISK_WATCH_MIN: Duration = Duration::from_millis(100);
 
 /// Flags of `mezzo agent`.
@@ -45,21 +47,22 @@ const DISK_WATCH_MIN: Duration = Duration::from_millis(100);
 pub struct Flags {
     /// Addresses of the masters; the agent finds the leader.
     ///
-    /// HOST:PORT[,HOST:PORT...], zk://HOST:PORT,.../PATH, srv://NAME, or file:///PATH of a file that contains one of
-    /// these. Without certificates or --insecure, the agent accepts a remote master from ZooKeeper only if the URL has
-    /// the masters' password: zk://USER:PASSWORD@HOST:PORT,.../PATH.
+    /// HOST:PORT[,HOST:PORT...], zk://HOST:PORT,.../PATH, srv://NAME, or file:///PATH of a file
+    /// that contains one of these. Without certificates or --insecure, the agent accepts a remote
+    /// master from ZooKeeper only if the URL has the masters' password:
+    /// zk://USER:PASSWORD@HOST:PORT,.../PATH.
     #[arg(long, env = "MEZZO_MASTER", default_value = "127.0.0.1:5050")]
     pub master: String,
 
     /// IP address to listen on.
     ///
-    /// An address other than loopback requires authentication or --insecure, because the API exposes the files of
-    /// tasks.
+    /// An address other than loopback requires authentication or --insecure, because the API
+    /// exposes the files of tasks.
     #[arg(long, env = "MEZZO_IP", default_value = "127.0.0.1")]
     pub ip: IpAddr,
 
-    /// IP address to report for the agent and for tasks on the host's network [default: --ip; for 0.0.0.0, the address
-    /// from which this machine reaches the master]
+    /// IP address to report for the agent and for tasks on the host's network [default: --ip; for
+    /// 0.0.0.0, the address from which this machine reaches the master]
     #[arg(long, alias = "advertise_ip", env = "MEZZO_ADVERTISE_IP", value_name = "IP")]
     pub advertise_ip: Option<IpAddr>,
 
@@ -128,8 +131,8 @@ pub struct Flags {
 
     /// Plugin that adds an isolator or hooks; may be repeated up to eight times.
     ///
-    /// Options follow after commas: timeout=DURATION (default 2s, at most 60s) and on-failure=fail|ignore (default fail).
-    /// Tasks cannot see the socket's directory.
+    /// Options follow after commas: timeout=DURATION (default 2s, at most 60s) and
+    /// on-failure=fail|ignore (default fail). Tasks cannot see the socket's directory.
     #[arg(
         long = "plugin",
         env = "MEZZO_PLUGIN",
@@ -154,8 +157,8 @@ pub struct Flags {
     #[command(flatten)]
     pub pages: PageFlags,
 
-    /// Allow listening on an address other than loopback without authentication, and trust any master that ZooKeeper
-    /// lists.
+    /// Allow listening on an address other than loopback without authentication, and trust any
+    /// master that ZooKeeper lists.
     #[arg(long, env = "MEZZO_INSECURE")]
     #[arg(help_heading = "Security")]
     pub insecure: bool,
@@ -164,14 +167,15 @@ pub struct Flags {
     #[arg(skip)]
     pub single_user: bool,
 
-    /// Do not register with a master, and kill the standalone containers. Set by `mezzo cluster reset`.
+    /// Do not register with a master, and kill the standalone containers. Set by
+    /// `mezzo cluster reset`.
     #[arg(skip)]
     pub is_resetting: bool,
 
     /// User that runs the master on this machine, if not root.
     ///
-    /// Without certificates the agent trusts a local master only if it runs as root or as this user. No task may run as
-    /// this user.
+    /// Without certificates the agent trusts a local master only if it runs as root or as this
+    /// user. No task may run as this user.
     #[arg(long, alias = "master_user", env = "MEZZO_MASTER_USER", value_name = "USER", value_parser = local_user)]
     #[arg(help_heading = "Security")]
     pub master_user: Option<LocalUser>,
@@ -183,10 +187,11 @@ pub struct Flags {
     #[command(flatten)]
     pub access: AccessFlags,
 
-    /// Source of the secrets that the masters do not store: a directory, or unix:///SOCKET of a secret resolver.
+    /// Source of the secrets that the masters do not store: a directory, or unix:///SOCKET of a
+    /// secret resolver.
     ///
-    /// In the directory, `all/` holds the secrets for every task and `roles/ROLE/` the secrets of one role. A secret is
-    /// a file, or a directory with one file per key.
+    /// In the directory, `all/` holds the secrets for every task and `roles/ROLE/` the secrets of
+    /// one role. A secret is a file, or a directory with one file per key.
     #[arg(long, env = "MEZZO_SECRETS", value_name = "DIRECTORY", value_parser = path_flag)]
     #[arg(help_heading = "Security")]
     pub secrets: Option<PathBuf>,
@@ -198,7 +203,8 @@ fn path_list(paths: &[PathBuf]) -> Option<String> {
 }
 
 impl Flags {
-    /// Returns the rules for accepting or rejecting requests that a browser sends to the agent on behalf of a web page.
+    /// Returns the rules for accepting or rejecting requests that a browser sends to the agent on
+    /// behalf of a web page.
     pub(crate) fn page_rules(&self) -> PageRules {
         self.pages.rules(self.ip, self.hostname.as_deref())
     }
@@ -219,8 +225,8 @@ impl Flags {
             Some(AclsFlag::Authorizer(socket)) => Some(socket.clone()),
             _ => None,
         };
-        // For a plugin's socket, hide the whole parent directory from tasks. If only the socket were hidden, tasks
-        // would see the new socket when the plugin recreates it.
+        // For a plugin's socket, hide the whole parent directory from tasks. If only the socket
+        // were hidden, tasks would see the new socket when the plugin recreates it.
         let socket_directory =
             |socket: PathBuf| socket.parent().map(Path::to_owned).unwrap_or_default();
         let paths = paths
@@ -228,7 +234,8 @@ impl Flags {
             .chain(self.log_sink.log_sink_identity.clone())
             .chain(authorizer.map(socket_directory))
             .chain(self.plugins.iter().map(|plugin| socket_directory(plugin.socket.clone())))
-            // A `--master` file without a password stays visible, because tasks may use it to find the masters.
+            // A `--master` file without a password stays visible, because tasks may use it to find
+            // the masters.
             .chain(master_password_file);
         paths.filter_map(|path| std::path::absolute(path).ok()).collect()
     }

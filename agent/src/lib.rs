@@ -1,7 +1,7 @@
 //! The agent of a Mezzo cluster: runs the containers of one host and reports on them to the master.
 //!
-//! This crate is the shell around the state machine (`mezzo-agent-core`) and the containerizer (`mezzo-agent-containerizer`).
-//! [`run`] starts it.
+//! This crate is the shell around the state machine (`mezzo-agent-core`) and the containerizer
+//! (`mezzo-agent-containerizer`). [`run`] starts it.
 //!
 //! | Module | Contents |
 //! |---|---|

@@ -33,14 +33,15 @@ use crate::link::new_leader::{wait_for_announcement, wait_for_successor};
 pub(crate) use crate::link::outgoing::LinkHandle;
 use crate::link::outgoing::LinkQueue;
 
-/// Maximum bytes of master messages queued for the event loop. Beyond this limit the link stops reading.
+/// Maximum bytes of master messages queued for the event loop. Beyond this limit the link stops
+/// reading.
 const INCOMING_BYTES_MAX: usize = 64 << 20;
-/// Maximum size of a message from the master, such as a task with its data. Equals the master's limit for framework
-/// calls.
+/// Maximum size of a message from the master, such as a task with its data. Equals the master's
+/// limit for framework calls.
 const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Backoff after the agent has tried all masters without finding the leader. The first delay is short, because
-/// elections and master restarts finish quickly.
+/// Backoff after the agent has tried all masters without finding the leader. The first delay is
+/// short, because elections and master restarts finish quickly.
 const PAUSES: Pauses = Pauses { first: Duration::from_millis(5), longest: Duration::from_secs(2) };
 /// If a connection to the master lasted at least this long, the agent reconnects without backoff.
 const STABLE_LINK_DURATION: Duration = Duration::from_millis(500);
@@ -49,14 +50,16 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Connect timeout if there are other masters to try. Long enough for TCP to retransmit once.
 const MULTI_MASTER_CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
 
-/// Time allowed for opening the stream. A leader responds immediately, a follower within about a second.
+/// Time allowed for opening the stream. A leader responds immediately, a follower within about a
+/// second.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
-/// HTTP/2 keepalive interval and timeout. The agent detects a dead master host within twice this time, without relying
-/// on the master's pings. A short `--peer-timeout` lowers both the interval and the timeout.
+/// HTTP/2 keepalive interval and timeout. The agent detects a dead master host within twice this
+/// time, without relying on the master's pings. A short `--peer-timeout` lowers both the interval
+/// and the timeout.
 const KEEPALIVE: Duration = Duration::from_secs(10);
 
-/// An event from the connection to the master (the link), sent to the event loop. If the event loop falls behind, the
-/// link stops reading from the master.
+/// An event from the connection to the master (the link), sent to the event loop. If the event loop
+/// falls behind, the link stops reading from the master.
 #[derive(Debug)]
 pub(crate) enum LinkEvent {
     Up {
@@ -64,7 +67,8 @@ pub(crate) enum LinkEvent {
         handle: LinkHandle,
         span: Span,
     },
-    /// A message from the master. `memory` counts the message's size against `INCOMING_BYTES_MAX` until it is dropped.
+    /// A message from the master. `memory` counts the message's size against `INCOMING_BYTES_MAX`
+    /// until it is dropped.
     Message {
         link: LinkId,
         message: Box<MasterToAgent>,
@@ -94,8 +98,8 @@ pub(crate) struct Masters {
 }
 
 impl Masters {
-    /// Parses `--master`. The agent authenticates with `identity`, and gives up on a master that is silent for
-    /// `peer_timeout`. `trusts_network` is the value of `--insecure`.
+    /// Parses `--master`. The agent authenticates with `identity`, and gives up on a master that is
+    /// silent for `peer_timeout`. `trusts_network` is the value of `--insecure`.
     pub(crate) fn parse(
         master: &str,
         identity: Identity,
@@ -104,8 +108,9 @@ impl Masters {
     ) -> Result<Self, MasterAddressError> {
         let mut settings = DetectorSettings::default();
         if !identity.is_encrypted() && !trusts_network {
-            // An impostor master could run tasks as root. Without certificates, the agent can verify only a local
-            // master, by the owner of its socket. So trust an unprotected ZooKeeper entry only if it is local.
+            // An impostor master could run tasks as root. Without certificates, the agent can
+            // verify only a local master, by the owner of its socket. So trust an unprotected
+            // ZooKeeper entry only if it is local.
             settings.accepts_unverified = |ip| mezzo_access::is_local_address(ip).unwrap_or(false);
         }
         let detector = Detector::with_settings(master, settings).map_err(MasterAddressError)?;
@@ -118,8 +123,8 @@ impl Masters {
         self.detector.locator().to_string()
     }
 
-    /// Returns the host of the first address in `--master`. Returns an empty string if `--master` is not a list of
-    /// addresses.
+    /// Returns the host of the first address in `--master`. Returns an empty string if `--master`
+    /// is not a list of addresses.
     pub(crate) fn first_host(&self) -> String {
         match self.detector.locator() {
             Locator::List(addresses) => addresses.first().map(Address::host),
@@ -149,8 +154,8 @@ impl Masters {
     }
 }
 
-/// Keeps a stream to the leading master open, and reconnects whenever it ends, until the event loop stops. Publishes
-/// the leader's host name in `host`.
+/// Keeps a stream to the leading master open, and reconnects whenever it ends, until the event loop
+/// stops. Publishes the leader's host name in `host`.
 pub(crate) async fn keep_connected(
     masters: Masters,
     local: LocalMasters,
@@ -165,7 +170,8 @@ pub(crate) async fn keep_connected(
     for number in 1.. {
         let link = LinkId(number);
         let next = tokio::select! {
-            // Need not be cancel-safe: if the other branch wins, this function returns and drops `leader_search`.
+            // Need not be cancel-safe: if the other branch wins, this function returns and drops
+            // `leader_search`.
             next = leader_search.dial(&mut dialer) => next,
             () = events.closed() => return,
         };
@@ -247,7 +253,8 @@ fn is_unreadable(status: &tonic::Status) -> bool {
     matches!(status.code(), InvalidArgument | OutOfRange | ResourceExhausted | DeadlineExceeded)
 }
 
-/// Deduplicates log messages about connection failures, which would otherwise repeat every two seconds.
+/// Deduplicates log messages about connection failures, which would otherwise repeat every two
+/// seconds.
 struct FailureLog {
     masters: String,
     is_reported: bool,
@@ -266,8 +273,9 @@ impl FailureLog {
         }
     }
 
-    /// Logs that the master does not let this agent join, unless the same error was logged last. This is logged even if
-    /// another connection failure was logged before, because only an operator can resolve a refusal.
+    /// Logs that the master does not let this agent join, unless the same error was logged last.
+    /// This is logged even if another connection failure was logged before, because only an
+    /// operator can resolve a refusal.
     fn log_refusal(&mut self, error: &DialError) {
         let error = error.to_string();
         if self.refusal != error {
@@ -276,8 +284,8 @@ impl FailureLog {
         }
     }
 
-    /// Logs that an untrusted user owns the port of a local master. This is logged even if another connection failure
-    /// was logged before.
+    /// Logs that an untrusted user owns the port of a local master. This is logged even if another
+    /// connection failure was logged before.
     fn log_untrusted_peer(&mut self, error: &DialError) {
         if !std::mem::replace(&mut self.is_untrusted_peer_reported, true) {
             let error = mezzo_telemetry::chain(error).to_string();
@@ -326,7 +334,8 @@ enum DialError {
 }
 
 impl DialError {
-    /// Returns the leader's address if the error came from a master that is not the leader and that named the leader.
+    /// Returns the leader's address if the error came from a master that is not the leader and that
+    /// named the leader.
     fn leader(&self) -> Option<&str> {
         match self {
             DialError::Open { status, .. } => leader_of(status),
@@ -345,8 +354,8 @@ async fn connect(
     local: &LocalMasters,
     address: Address,
 ) -> Result<AuthChannel, DialError> {
-    // Deny the master's port to tasks before connecting, so that the rule is in place before this master can launch
-    // a task.
+    // Deny the master's port to tasks before connecting, so that the rule is in place before this
+    // master can launch a task.
     local.protect(&address).await;
     let connect_error = |source| DialError::Connect { address: address.clone(), source };
     let transport_error =
@@ -381,9 +390,9 @@ async fn open(channel: AuthChannel, address: &Address) -> Result<(LinkHandle, St
 /// The event loop has stopped.
 struct LoopGone;
 
-/// Forwards the master's messages to the event loop. Stops when the master or the event loop closes the
-/// stream, or when `new_leader` resolves because another master has become the leader. Returns the new
-/// leader's address, if known.
+/// Forwards the master's messages to the event loop. Stops when the master or the event loop closes
+/// the stream, or when `new_leader` resolves because another master has become the leader. Returns
+/// the new leader's address, if known.
 async fn forward(
     link: LinkId,
     handle: LinkHandle,
@@ -408,8 +417,8 @@ async fn forward(
             stream.incoming.message().await
         };
         tokio::select! {
-            // Resolves when the event loop drops its handle. Cancel-safe, because the same future is polled again in
-            // each iteration.
+            // Resolves when the event loop drops its handle. Cancel-safe, because the same future
+            // is polled again in each iteration.
             _ = &mut stream.closed => break,
             // Cancel-safe: a message is either returned or stays in the stream.
             message = next_message => match message {

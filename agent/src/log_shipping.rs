@@ -5,7 +5,8 @@
 //!  stderr ──▶ follower ──┴──────────────────────▶ sender ──▶ sink
 //! ```
 //!
-//! The output files are the only buffer. Tasks, rotation and garbage collection therefore never wait for the sink.
+//! The output files are the only buffer. Tasks, rotation and garbage collection therefore never
+//! wait for the sink.
 //!
 //! | Module | Contents |
 //! |---|---|
@@ -68,7 +69,8 @@ pub enum LogShippingError {
     Inotify(#[source] io::Error),
 }
 
-/// The event loop's handle to log shipping. Its methods never wait. Dropping the handle stops the shipping.
+/// The event loop's handle to log shipping. Its methods never wait. Dropping the handle stops the
+/// shipping.
 #[derive(Debug)]
 pub(crate) struct LogShipper {
     containers: Containerizer,
@@ -81,8 +83,8 @@ pub(crate) struct LogShipper {
 }
 
 impl LogShipper {
-    /// Resumes the shipping of the previous run. Returns `None` if the agent has no sink. Must be called before the
-    /// event loop starts.
+    /// Resumes the shipping of the previous run. Returns `None` if the agent has no sink. Must be
+    /// called before the event loop starts.
     pub(crate) fn start(
         flags: &Flags,
         hostname: &str,
@@ -136,7 +138,8 @@ impl LogShipper {
         Ok(())
     }
 
-    /// Records a container before its launch, so that its output is shipped even if the agent crashes.
+    /// Records a container before its launch, so that its output is shipped even if the agent
+    /// crashes.
     pub(crate) fn launching(&mut self, spec: &ContainerSpec) {
         let (id, name) = match &spec.workload {
             Workload::Task(task) => (&task.task_id.value, task.name.as_str()),
@@ -170,8 +173,9 @@ impl LogShipper {
         }
     }
 
-    /// Finishes the output of a container. The container's own record must be deleted already. Otherwise a restarted
-    /// agent could take the container for new, and ship its whole output again.
+    /// Finishes the output of a container. The container's own record must be deleted already.
+    /// Otherwise a restarted agent could take the container for new, and ship its whole output
+    /// again.
     pub(crate) fn ended(&mut self, container: &ContainerId) {
         if let Some(stage) = self.stages.remove(container) {
             stage.send_replace(TaskStage::Ended);

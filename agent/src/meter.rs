@@ -85,8 +85,8 @@ impl Features {
         features
     }
 
-    /// Lists the eBPF features that are disabled, each with the reason and with the fallback that the agent uses
-    /// instead.
+    /// Lists the eBPF features that are disabled, each with the reason and with the fallback that
+    /// the agent uses instead.
     pub(crate) fn disabled(&self) -> Vec<FeatureOff> {
         let to_proto = |(feature, reason): (&Feature, &String)| FeatureOff {
             name: feature.name().to_owned(),
@@ -131,8 +131,8 @@ impl Meter {
         }
     }
 
-    /// Measures all running tasks, and returns totals that include ended tasks. Skips a task that ends meanwhile.
-    /// Blocks to read a few cgroup files per task and the eBPF maps.
+    /// Measures all running tasks, and returns totals that include ended tasks. Skips a task that
+    /// ends meanwhile. Blocks to read a few cgroup files per task and the eBPF maps.
     pub(crate) fn measure_all(&self) -> (Readings, Totals) {
         let Some(containers) = &self.containers else { return Default::default() };
         let _guard = self.measuring.lock();
@@ -161,8 +161,8 @@ impl Meter {
         Readings { tasks, features }
     }
 
-    /// Measures one task, if it is running. Also returns the port and device accesses that eBPF recently denied to the
-    /// task, oldest first.
+    /// Measures one task, if it is running. Also returns the port and device accesses that eBPF
+    /// recently denied to the task, oldest first.
     pub(crate) fn measure_task(&self, key: &(FrameworkId, TaskId)) -> (Readings, Vec<Denial>) {
         let Some(containers) = &self.containers else { return Default::default() };
         let _guard = self.measuring.lock();
@@ -179,8 +179,8 @@ impl Meter {
         (Readings { tasks, features }, denials)
     }
 
-    /// Measures the resource usage of `tasks`. Does a separate eBPF map lookup for each task, so use this only for a
-    /// small number of tasks.
+    /// Measures the resource usage of `tasks`. Does a separate eBPF map lookup for each task, so
+    /// use this only for a small number of tasks.
     fn measure_each(
         &self,
         containers: &Containerizer,
@@ -228,7 +228,8 @@ fn fill_disk_statistics(statistics: &mut v1::ResourceStatistics, usage: DiskUsag
     }));
 }
 
-/// Converts usage to Mesos' format. `timestamp` is in Unix seconds. Values that are not measured stay unset.
+/// Converts usage to Mesos' format. `timestamp` is in Unix seconds. Values that are not measured
+/// stay unset.
 fn statistics(target: &MeterTarget, usage: &Usage, timestamp: f64) -> v1::ResourceStatistics {
     let to_u32 = |count: u64| Some(u32::try_from(count).unwrap_or(u32::MAX));
     let bandwidth = target.bandwidth.unwrap_or_default();

@@ -46,7 +46,8 @@ const TERMINAL_STATES: [(TaskState, &str); 7] = [
 const RESOURCES: [ResourceName; 4] =
     [ResourceName::CPUS, ResourceName::DISK, ResourceName::GPUS, ResourceName::MEM];
 
-/// Registers the metrics that are computed on each metrics request, from `view`, `statistics` and `sandboxes`.
+/// Registers the metrics that are computed on each metrics request, from `view`, `statistics` and
+/// `sandboxes`.
 pub(crate) fn register(
     metrics: &Metrics,
     view: View,
@@ -65,7 +66,8 @@ pub(crate) fn register(
     });
 }
 
-/// Registers the store's metrics: sync latency, writes held in memory, and whether the disk is full or slow.
+/// Registers the store's metrics: sync latency, writes held in memory, and whether the disk is full
+/// or slow.
 pub(crate) fn register_store(metrics: &Metrics, store: &Store) {
     let syncs = metrics.timer("slave/store_sync_ms");
     store.observe_syncs(move |duration| syncs.observe(duration));
@@ -82,8 +84,8 @@ pub(crate) fn register_store(metrics: &Metrics, store: &Store) {
     });
 }
 
-/// Registers two gauges: whether tasks' access to devices is restricted, and whether eBPF enforces the restriction.
-/// Both are absent until the containerizer has determined this.
+/// Registers two gauges: whether tasks' access to devices is restricted, and whether eBPF enforces
+/// the restriction. Both are absent until the containerizer has determined this.
 pub(crate) fn register_device_guard(metrics: &Metrics, containers: Containerizer) {
     metrics.source(move |readings| {
         let Some(guard) = containers.device_guard() else { return };
@@ -93,8 +95,8 @@ pub(crate) fn register_device_guard(metrics: &Metrics, containers: Containerizer
     });
 }
 
-/// Registers the metrics for failed container destructions and for fetches. `cached_bytes` returns the size of the
-/// fetcher cache.
+/// Registers the metrics for failed container destructions and for fetches. `cached_bytes` returns
+/// the size of the fetcher cache.
 pub(crate) fn register_containers(
     metrics: &Metrics,
     destroy_errors: Counter,
@@ -107,7 +109,8 @@ pub(crate) fn register_containers(
         let Fetches { succeeded, failed } = &fetches;
         readings.counter("containerizer/fetcher/task_fetches_succeeded", succeeded.get());
         readings.counter("containerizer/fetcher/task_fetches_failed", failed.get());
-        // Always zero: the cache has no fixed capacity, because it shares the free disk space with images.
+        // Always zero: the cache has no fixed capacity, because it shares the free disk space with
+        // images.
         readings.gauge("containerizer/fetcher/cache_size_total_bytes", 0.0);
         readings.gauge("containerizer/fetcher/cache_size_used_bytes", cached_bytes() as f64);
     });

@@ -1,7 +1,8 @@
 //! The containers that API callers launch: nested containers, sessions and standalone containers.
 //!
-//! They are no tasks, so neither the core nor the master knows them. The id that a caller chooses is only the
-//! container's *name*. The containerizer gets a new id, so a reused name never meets the remains of an old container.
+//! They are no tasks, so neither the core nor the master knows them. The id that a caller chooses
+//! is only the container's *name*. The containerizer gets a new id, so a reused name never meets
+//! the remains of an old container.
 //!
 //! - `entry`: the state of one container, which callers wait for;
 //! - `record`: the file with which a container survives a restart of the agent;
@@ -32,11 +33,13 @@ pub(crate) use self::record::{Owner, Record};
 use self::supervisor::Supervisor;
 use crate::AgentError;
 
-/// Maximum number of containers of all callers and of one principal, including ended containers that were not removed.
+/// Maximum number of containers of all callers and of one principal, including ended containers
+/// that were not removed.
 const CONTAINERS_MAX: usize = 4096;
 const CONTAINERS_PER_PRINCIPAL: usize = 1024;
 
-/// Time for which an ended session stays known. Mesos' clients ask for the exit status with a separate call.
+/// Time for which an ended session stays known. Mesos' clients ask for the exit status with a
+/// separate call.
 const SESSION_RETENTION: Duration = Duration::from_secs(30);
 
 /// Failure to add a container.
@@ -76,8 +79,8 @@ impl NestedContainers {
         })
     }
 
-    /// Recovers the containerizer with the core's `records` and the records of this table. Returns the states of
-    /// the containers that are the core's concern.
+    /// Recovers the containerizer with the core's `records` and the records of this table. Returns
+    /// the states of the containers that are the core's concern.
     pub(crate) async fn recover(
         self: &Arc<Self>,
         mut records: Vec<ContainerRecord>,

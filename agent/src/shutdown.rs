@@ -1,8 +1,10 @@
-//! The local protocol with which `mezzo agent prepare-shutdown` announces a shutdown of the machine.
+//! The local protocol with which `mezzo agent prepare-shutdown` announces a shutdown of the
+//! machine.
 //!
-//! The command connects to a Unix socket in the runtime directory, so it needs no credentials and no master. It sends
-//! one line with its request. Each line of the agent's answer is a status word and a text for the user. The command
-//! does not interpret the text, so it also works with an agent of another version.
+//! The command connects to a Unix socket in the runtime directory, so it needs no credentials and
+//! no master. It sends one line with its request. Each line of the agent's answer is a status word
+//! and a text for the user. The command does not interpret the text, so it also works with an agent
+//! of another version.
 
 pub(crate) mod client;
 pub(crate) mod server;
@@ -23,8 +25,8 @@ const WAITING: &str = "waiting";
 const DONE: &str = "done";
 const FAILED: &str = "failed";
 
-/// Returns a path of the socket that fits into a socket address, however long the directory's path is. The path is
-/// valid while `runtime_dir` is open.
+/// Returns a path of the socket that fits into a socket address, however long the directory's path
+/// is. The path is valid while `runtime_dir` is open.
 fn socket_path(runtime_dir: &File) -> PathBuf {
     format!("/proc/self/fd/{}/shutdown.sock", runtime_dir.as_raw_fd()).into()
 }

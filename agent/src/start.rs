@@ -1,5 +1,6 @@
-//! Agent startup. Each stage consumes the previous stage, so the types enforce the order: [`PreparedAgent`] (flags, records,
-//! port) → [`AgentWithContainers`] (containerizer and recovered containers) → [`RecoveredAgent`] (the core) → serving.
+//! Agent startup. Each stage consumes the previous stage, so the types enforce the order:
+//! [`PreparedAgent`] (flags, records, port) → [`AgentWithContainers`] (containerizer and recovered
+//! containers) → [`RecoveredAgent`] (the core) → serving.
 
 pub(crate) mod advertised;
 pub(crate) mod machine;
@@ -198,11 +199,12 @@ impl From<LoopError> for AgentError {
     }
 }
 
-/// Runs an agent until `shutdown` resolves. If the shutdown request makes the agent leave the cluster, returns only
-/// after the agent has left.
+/// Runs an agent until `shutdown` resolves. If the shutdown request makes the agent leave the
+/// cluster, returns only after the agent has left.
 ///
-/// The event loop uses `heartbeat` to notify the service manager's watchdog. `ready` is called with the listening
-/// address once the API is served, which may be before the agent has registered with a master.
+/// The event loop uses `heartbeat` to notify the service manager's watchdog. `ready` is called with
+/// the listening address once the API is served, which may be before the agent has registered with
+/// a master.
 ///
 /// # Errors
 /// See [`AgentError`].
@@ -212,7 +214,8 @@ pub fn run(
     ready: Box<dyn FnOnce(SocketAddr) + Send>,
     shutdown: BoxFuture<'static, Shutdown>,
 ) -> BoxFuture<'static, Result<(), AgentError>> {
-    // The boxes make rustc compile this daemon once, in its own crate (docs/decisions/0002-two-profiles.md).
+    // The boxes make rustc compile this daemon once, in its own crate
+    // (docs/decisions/0002-two-profiles.md).
     Box::pin(start_and_serve(flags, heartbeat, ready, shutdown))
 }
 
@@ -246,7 +249,8 @@ async fn start_and_serve(
     recovered.serve(&flags, heartbeat, ready, shutdown).await
 }
 
-/// The result of the first startup stage, which does all preparation that does not involve containers.
+/// The result of the first startup stage, which does all preparation that does not involve
+/// containers.
 struct PreparedAgent {
     clock: Clock,
     access: Access,
@@ -366,7 +370,8 @@ impl PreparedAgent {
             ..v1::AgentInfo::default()
         };
         match identity.check_certificate(&[&info.hostname]) {
-            // An agent that has registered before starts anyway, because its tasks need supervision.
+            // An agent that has registered before starts anyway, because its tasks need
+            // supervision.
             Err(fault @ CertificateFault::MissingName { .. }) if id.is_none() => {
                 return Err(AgentError::Certificate(fault));
             }
@@ -589,8 +594,9 @@ impl RecoveredAgent {
         let PreparedAgent { clock, access, masters, work_dir, records, listener, address, .. } =
             prepared;
         let Access { authenticator, acceptor, tokens, agent_key } = access;
-        // Copy the recovered state into the view, from which the API answers, before serving requests. Otherwise
-        // clients would not find their tasks and would assume that they have ended.
+        // Copy the recovered state into the view, from which the API answers, before serving
+        // requests. Otherwise clients would not find their tasks and would assume that they have
+        // ended.
         let view = View::default();
         for change in core.take_views() {
             view.apply(change);
@@ -728,8 +734,8 @@ impl RecoveredAgent {
             shutdown_server: ShutdownServer::start(containers.runtime_dir(), containers.boot_id()),
             agent_key,
         };
-        // Run the event loop on a runtime worker, so that messages to and from connections and containers need not wake
-        // another thread.
+        // Run the event loop on a runtime worker, so that messages to and from connections and
+        // containers need not wake another thread.
         let inbox = Inbox { links, containers: events, executors: executor_messages };
         let mut event_loop = tokio::spawn(agent.run(inbox, heartbeat, shutdown));
         mezzo_fault_points::hit!("agent.start.serving");
@@ -738,7 +744,8 @@ impl RecoveredAgent {
         let pages = flags.page_rules();
         let serving =
             mezzo_http_server::serve(listener, router, limits, limiter, budget, acceptor, pages);
-        // Cancel safety does not matter here: this `select!` runs once, so the cancelled branches are never resumed.
+        // Cancel safety does not matter here: this `select!` runs once, so the cancelled branches
+        // are never resumed.
         let outcome = tokio::select! {
             outcome = &mut event_loop => match outcome {
                 Ok(outcome) => outcome.map_err(AgentError::from),
@@ -779,8 +786,8 @@ impl RecoveredAgent {
     }
 }
 
-/// Waits for the containerizer to report that `--ports-policy=enforce` is set but cannot be enforced, and returns the
-/// error. Never resolves otherwise.
+/// Waits for the containerizer to report that `--ports-policy=enforce` is set but cannot be
+/// enforced, and returns the error. Never resolves otherwise.
 async fn ports_enforcement_failure(containers: &Containerizer) -> AgentError {
     match containers.feature_status(Feature::Ports).await {
         Some(Status::Off(reason)) if containers.enforces_ports() => {
@@ -790,8 +797,8 @@ async fn ports_enforcement_failure(containers: &Containerizer) -> AgentError {
     }
 }
 
-/// Releases the pages that held the kernel's type information. The eBPF programs are still loading when the agent is
-/// ready.
+/// Releases the pages that held the kernel's type information. The eBPF programs are still loading
+/// when the agent is ready.
 async fn release_memory_of_ebpf_loader(containers: &Containerizer) -> Infallible {
     containers.feature_status(Feature::Ports).await;
     if let Err(error) = mezzo_agent_sys::release_free_memory() {
@@ -829,7 +836,8 @@ fn launcher_path(configured: Option<&Path>) -> Result<PathBuf, AgentError> {
     }
 }
 
-/// Returns a randomly seeded id source, because ids must differ from those of every other run of every agent.
+/// Returns a randomly seeded id source, because ids must differ from those of every other run of
+/// every agent.
 fn random_id_source() -> io::Result<IdSource> {
     let mut bytes = [0; 16];
     std::fs::File::open("/dev/urandom")?.read_exact(&mut bytes)?;

@@ -1,4 +1,5 @@
-//! A read-only copy of the agent's state, updated by the core's effects, so that reads never wait for the event loop.
+//! A read-only copy of the agent's state, updated by the core's effects, so that reads never wait
+//! for the event loop.
 
 mod containers;
 mod history;
@@ -30,8 +31,8 @@ pub(crate) use visibility::Viewer;
 
 use crate::meter::MeterTarget;
 
-/// Maximum number of completed tasks that the view keeps for the API. A task is completed once its terminal status
-/// update is acknowledged.
+/// Maximum number of completed tasks that the view keeps for the API. A task is completed once its
+/// terminal status update is acknowledged.
 const COMPLETED_TASKS_MAX: usize = 1_000;
 /// Maximum memory of the history of completed tasks, in bytes.
 const COMPLETED_BYTES_MAX: usize = 64 << 20;
@@ -52,7 +53,8 @@ pub(crate) struct View {
 struct State {
     agent: Option<Box<v1::AgentInfo>>,
     registered_term: Option<u64>,
-    /// The active drain and its start time. Cleared once the agent has no frameworks or operations left.
+    /// The active drain and its start time. Cleared once the agent has no frameworks or operations
+    /// left.
     drain: Option<(v1::DrainConfig, i64)>,
     frameworks: BTreeMap<FrameworkId, Arc<v1::FrameworkInfo>>,
     completed_frameworks: VecDeque<Arc<v1::FrameworkInfo>>,
@@ -167,8 +169,8 @@ impl View {
         match change {
             ViewChange::Agent(info) => state.agent = Some(info),
             ViewChange::Registered(term) => state.registered_term = term,
-            // This key verifies the tokens that the master issues to API callers. It is a secret, so it is not stored
-            // in the view, from which the API answers requests.
+            // This key verifies the tokens that the master issues to API callers. It is a secret,
+            // so it is not stored in the view, from which the API answers requests.
             ViewChange::TokenKey(_) => {}
             ViewChange::Drain(drain) => state.drain = drain,
             ViewChange::Framework(id, mut info) => {
@@ -249,8 +251,8 @@ impl View {
         self.state.read().agent.as_deref().cloned()
     }
 
-    /// Finds the latest run of a task. Without `framework`, the task id must be unique. Considers a task only if the
-    /// caller may view it or read its files.
+    /// Finds the latest run of a task. Without `framework`, the task id must be unique. Considers a
+    /// task only if the caller may view it or read its files.
     ///
     /// # Errors
     /// Fails if several frameworks have a task with this id.
@@ -335,8 +337,8 @@ impl View {
         self.state.read().frameworks()
     }
 
-    /// Returns the running command tasks and executors whose resource usage can be measured. If `only` names a task,
-    /// returns only the entry for that task's container.
+    /// Returns the running command tasks and executors whose resource usage can be measured. If
+    /// `only` names a task, returns only the entry for that task's container.
     pub(crate) fn meter_targets(&self, only: Option<&(FrameworkId, TaskId)>) -> Vec<MeterTarget> {
         let state = self.state.read();
         let Some(key) = only else {
@@ -347,7 +349,8 @@ impl View {
             None => entry.meter_target().into_iter().collect(),
             Some(executor) => {
                 let executor = state.executors.get(&(key.0.clone(), executor.clone()));
-                // The task shares its executor's container, so report the usage of that container under the task's id.
+                // The task shares its executor's container, so report the usage of that container
+                // under the task's id.
                 let target = executor.map(|executor| MeterTarget {
                     task: key.1.clone(),
                     ..executor_meter_target(executor)
@@ -468,8 +471,9 @@ impl State {
         self.frameworks.get(id).map(|info| info.user.clone())
     }
 
-    /// Forgets the history of earlier frameworks with this id and another user. The ACLs are checked against the user
-    /// found under a framework's id, so that history would otherwise pass to `user`.
+    /// Forgets the history of earlier frameworks with this id and another user. The ACLs are
+    /// checked against the user found under a framework's id, so that history would otherwise pass
+    /// to `user`.
     fn forget_history_of_other_users(&mut self, id: &FrameworkId, user: &str) {
         self.completed.remove_of_other_users(user, |entry| entry.task.framework_id == *id);
         self.completed_executors
@@ -553,8 +557,9 @@ impl Entry {
         self.task.executor_id.clone().unwrap_or_else(from_task_id)
     }
 
-    /// Returns an executor entry for a command task, which has no real executor. The entry is built from the task's own
-    /// fields, because Mesos' API shows an executor for every task. Returns `None` if the task has a real executor.
+    /// Returns an executor entry for a command task, which has no real executor. The entry is built
+    /// from the task's own fields, because Mesos' API shows an executor for every task. Returns
+    /// `None` if the task has a real executor.
     fn executor(&self) -> Option<Executor> {
         if self.task.executor_id.is_some() {
             return None;
@@ -607,7 +612,8 @@ fn executor_meter_target(executor: &ExecutorView) -> MeterTarget {
     let cpus = executor.resources.cpus().to_f64();
     MeterTarget {
         framework: executor.framework_id.clone(),
-        // `MeterTarget` has no field for an executor id, so the executor id goes into the field `task`.
+        // `MeterTarget` has no field for an executor id, so the executor id goes into the field
+        // `task`.
         task: TaskId::new(executor.executor_id.as_str()),
         name: executor.info.name.clone().unwrap_or_default(),
         #[expect(
@@ -701,8 +707,8 @@ mod tests {
         assert_eq!(view.tasks().launched_tasks[0].statuses.len(), 1);
     }
 
-    /// Simulates an attack on the agent's memory: many tasks send large status updates and then end, so that they fill
-    /// the history of completed tasks.
+    /// Simulates an attack on the agent's memory: many tasks send large status updates and then
+    /// end, so that they fill the history of completed tasks.
     #[test]
     fn history_is_bounded_in_bytes() {
         const LARGE: usize = 3 << 20;
@@ -736,8 +742,9 @@ mod tests {
         assert!(is_known("39") && !is_known("0"));
     }
 
-    /// Simulates an attack: a framework fills the history with tasks of one id, and then asks for a file of that task.
-    /// A slow lookup would stall the event loop, because the lookup holds the view's lock.
+    /// Simulates an attack: a framework fills the history with tasks of one id, and then asks for a
+    /// file of that task. A slow lookup would stall the event loop, because the lookup holds the
+    /// view's lock.
     #[test]
     fn locates_reused_task_id_in_linear_time() {
         let view = View::default();
@@ -771,8 +778,8 @@ mod tests {
         view.apply(ViewChange::TaskGone("f".into(), "t".into()));
         view.apply(ViewChange::FrameworkGone("f".into()));
         assert_eq!(view.drain(), None);
-        // A launch that arrives after the drain adds its framework to the view again, even if the launch is rejected.
-        // That must not make the finished drain reappear.
+        // A launch that arrives after the drain adds its framework to the view again, even if the
+        // launch is rejected. That must not make the finished drain reappear.
         view.apply(ViewChange::Framework("f".into(), Arc::default()));
         assert_eq!(view.drain(), None);
     }

@@ -9,7 +9,8 @@ use crate::launch::{Driver, runtime};
 /// The name of the framework.
 pub const FRAMEWORK: &str = "bench";
 
-/// Runs `work` on a master's `machine`, with a framework and an operator's client that act as an administrator.
+/// Runs `work` on a master's `machine`, with a framework and an operator's client that act as an
+/// administrator.
 pub fn run_on<T: Send>(
     machine: &Machine,
     work: impl AsyncFnOnce(Driver, Master) -> Result<T> + Send,

@@ -1,8 +1,8 @@
 //! `allocator`: measures the allocator alone, on one thread, with thousands of agents.
 //!
-//! The cluster sizes come from Mesos' `HierarchicalAllocator_BENCHMARK_Test`. The notes of the results quote Mesos'
-//! published times, which were measured on other hardware. `baseline` is a minimal DRF allocator that is
-//! measured in the same round.
+//! The cluster sizes come from Mesos' `HierarchicalAllocator_BENCHMARK_Test`. The notes of the
+//! results quote Mesos' published times, which were measured on other hardware. `baseline` is a
+//! minimal DRF allocator that is measured in the same round.
 
 mod baseline;
 pub mod fixture;
@@ -27,7 +27,8 @@ use crate::result::{Baseline, Goal, Measurement, Times, median};
 /// Goal for the cycle time, as a multiple of the baseline allocator's time.
 const GOAL_RATIO: f64 = 6.0;
 
-/// Cluster sizes to measure: number of agents, number of frameworks, and the cycle time that Mesos published.
+/// Cluster sizes to measure: number of agents, number of frameworks, and the cycle time that Mesos
+/// published.
 const GRID: [(usize, usize, &str); 7] = [
     (1_000, 1, "no published Mesos figure"),
     (1_000, 100, "published for Mesos 1.7, on other hardware: about 100 ms"),
@@ -44,8 +45,8 @@ const LONG_FILTER: Duration = Duration::from_secs(1 << 24);
 /// # Errors
 /// The number of offers does not match the cluster size.
 pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
-    // Run `events` first, because it measures the growth of resident memory. After other measurements it would reuse
-    // their freed memory and report too little.
+    // Run `events` first, because it measures the growth of resident memory. After other
+    // measurements it would reuse their freed memory and report too little.
     let (agents, frameworks) = if sizes.quick { (5_000, 100) } else { (50_000, 1_000) };
     events(sizes, agents, frameworks, report)?;
     let grid = if sizes.quick { &GRID[..3] } else { &GRID[..] };
@@ -120,8 +121,8 @@ fn cycles(
     declines(sizes, &mut fixture, agents, frameworks, conditions, report)
 }
 
-/// Measures allocation cycles while decline filters pile up. Frameworks decline every offer permanently, so each cycle
-/// must offer each agent to a framework that has not declined it yet.
+/// Measures allocation cycles while decline filters pile up. Frameworks decline every offer
+/// permanently, so each cycle must offer each agent to a framework that has not declined it yet.
 fn declines(
     sizes: &Sizes,
     fixture: &mut Fixture,
@@ -142,8 +143,9 @@ fn declines(
     Ok(())
 }
 
-/// Runs `count` allocation cycles and returns their times in milliseconds. Each cycle must make one offer per agent.
-/// All offers are then declined, with a filter of duration `refuse` if that is set.
+/// Runs `count` allocation cycles and returns their times in milliseconds. Each cycle must make one
+/// offer per agent. All offers are then declined, with a filter of duration `refuse` if that is
+/// set.
 fn rounds(fixture: &mut Fixture, count: usize, refuse: Option<Duration>) -> Result<Vec<f64>> {
     let round = |_| {
         let (offers, time) = fixture.cycle();
@@ -170,8 +172,8 @@ fn time_measurement(
     Measurement { name, value, unit: "ms", goal: None, baseline: None, conditions, note }
 }
 
-/// Measures the allocator's memory in a large, fully allocated cluster, and its time to react to a single change, such
-/// as a task that ends or a framework that revives offers.
+/// Measures the allocator's memory in a large, fully allocated cluster, and its time to react to a
+/// single change, such as a task that ends or a framework that revives offers.
 fn events(
     sizes: &Sizes,
     agents: usize,
@@ -226,7 +228,8 @@ fn events(
         ),
     );
 
-    // Simulate the end of one task at a time, and measure how long the allocator takes to offer the freed resources.
+    // Simulate the end of one task at a time, and measure how long the allocator takes to offer the
+    // freed resources.
     let task_resources = Resources::parse("cpus:1;mem:128", "*")?.allocate("role");
     let mut freed = Times::default();
     for offer in offers.iter().step_by(offers.len() / sizes.rounds.min(offers.len())) {
@@ -250,8 +253,8 @@ fn events(
         ),
     );
 
-    // Measure the time from a REVIVE until the offers are ready. First suppress offers for all frameworks and free the
-    // resources of all agents. Then revive one framework at a time.
+    // Measure the time from a REVIVE until the offers are ready. First suppress offers for all
+    // frameworks and free the resources of all agents. Then revive one framework at a time.
     for framework in &fixture.frameworks {
         fixture.allocator.suppress(framework, &[]);
     }
@@ -286,7 +289,8 @@ fn events(
     Ok(())
 }
 
-/// Measures allocation cycles in a cluster where every agent has a unique reservation label or persistent volume.
+/// Measures allocation cycles in a cluster where every agent has a unique reservation label or
+/// persistent volume.
 fn unique_resources(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let (agents, frameworks) = if sizes.quick { (1_000, 100) } else { (10_000, 1_000) };
     let machine = machine()?;
@@ -322,8 +326,9 @@ fn unique_resources(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Resul
     Ok(())
 }
 
-/// Measures allocation cycles with quotas, modelled on Mesos' benchmark `LargeAndSmallQuota`. The cluster has one agent
-/// per role. Every tenth role has a quota of five machines; the other roles have a quota of one machine.
+/// Measures allocation cycles with quotas, modelled on Mesos' benchmark `LargeAndSmallQuota`. The
+/// cluster has one agent per role. Every tenth role has a quota of five machines; the other roles
+/// have a quota of one machine.
 fn quotas(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let cases = [
         (30, "allocator/quota-30", "no published Mesos figure"),

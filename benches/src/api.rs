@@ -42,8 +42,8 @@ struct Sizes {
     guarded: guarded::Size,
 }
 
-/// Returns the benchmark parameters, such as the number of agents: `QUICK` for a run with `--quick`, otherwise `FULL`.
-/// The docs quote the results of `FULL`.
+/// Returns the benchmark parameters, such as the number of agents: `QUICK` for a run with
+/// `--quick`, otherwise `FULL`. The docs quote the results of `FULL`.
 fn sizes(sizes: &launch::Sizes) -> &'static Sizes {
     if sizes.quick { &QUICK } else { &FULL }
 }

@@ -15,7 +15,8 @@ pub mod wake;
 use crate::conditions::Conditions;
 use crate::result::{Baseline, Goal, Measurement, median};
 
-/// Returns the median of `times_ms`, with the goal of at most `factor` times the median of `baseline_ms`.
+/// Returns the median of `times_ms`, with the goal of at most `factor` times the median of
+/// `baseline_ms`.
 fn compare(
     name: &'static str,
     [times_ms, baseline_ms]: &[Vec<f64>; 2],

@@ -1,8 +1,8 @@
-//! Baselines for the launch benchmarks: two minimal implementations, which do only the unavoidable kernel work, and a
-//! rival.
+//! Baselines for the launch benchmarks: two minimal implementations, which do only the unavoidable
+//! kernel work, and a rival.
 //!
-//! Each minimal implementation is a single-threaded child process that runs rounds on request, so that the baseline and
-//! Mezzo can alternate within one run.
+//! Each minimal implementation is a single-threaded child process that runs rounds on request, so
+//! that the baseline and Mezzo can alternate within one run.
 //!
 //! - `spawn`: vfork and exec, without isolation.
 //! - `container`: a minimal hand-written container.
@@ -85,8 +85,8 @@ impl Drop for BaselineProcess {
     }
 }
 
-/// The main loop of the baseline's child process. Each line on stdin gives a number of rounds to run, where a round
-/// launches one program. Prints the timings of each round on a line of its own.
+/// The main loop of the baseline's child process. Each line on stdin gives a number of rounds to
+/// run, where a round launches one program. Prints the timings of each round on a line of its own.
 ///
 /// # Errors
 /// The name is unknown, or a round fails.

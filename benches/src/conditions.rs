@@ -2,7 +2,8 @@
 
 use anyhow::{Context, Result};
 
-/// Index of the scheduling policy (field 41) in `/proc/<pid>/stat`, counted from the process state (field 3).
+/// Index of the scheduling policy (field 41) in `/proc/<pid>/stat`, counted from the process state
+/// (field 3).
 const POLICY_FIELD: usize = 41 - 3;
 
 #[derive(Clone, Debug)]

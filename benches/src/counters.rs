@@ -1,5 +1,5 @@
-//! Reads the resource usage of processes from `/proc`. Unlike elapsed time, figures such as CPU time and memory are
-//! largely independent of other load on the machine.
+//! Reads the resource usage of processes from `/proc`. Unlike elapsed time, figures such as CPU
+//! time and memory are largely independent of other load on the machine.
 
 use std::fs;
 
@@ -28,7 +28,8 @@ fn ticks(stat: &str, children: bool) -> Option<u64> {
     (0..count).map(|_| fields.next()?.parse::<u64>().ok()).sum()
 }
 
-/// Returns the CPU time of a process's live threads in nanoseconds, without rounding to clock ticks.
+/// Returns the CPU time of a process's live threads in nanoseconds, without rounding to clock
+/// ticks.
 ///
 /// # Errors
 /// When there is no such process.
@@ -79,7 +80,8 @@ pub fn memory_kib(pid: i32) -> Result<f64> {
     number.context("/proc/PID/smaps_rollup has no PSS value")
 }
 
-/// Returns the resident memory of a process, in KiB. For a large process it is quicker to read than the PSS.
+/// Returns the resident memory of a process, in KiB. For a large process it is quicker to read than
+/// the PSS.
 ///
 /// # Errors
 /// When there is no such process.

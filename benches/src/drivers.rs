@@ -16,8 +16,8 @@ use crate::rivals::install_with;
 /// The goal for a driver's time, divided by the time through gRPC.
 const SLOWDOWN_MAX: f64 = 1.3;
 
-/// A scheduler program. It gets the master's address and the number of tasks as its last arguments, and prints the
-/// seconds from its first offer to its last update.
+/// A scheduler program. It gets the master's address and the number of tasks as its last arguments,
+/// and prints the seconds from its first offer to its last update.
 struct Contender<'a> {
     name: &'static str,
     description: &'static str,

@@ -50,8 +50,8 @@ fn packets(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement)
         with_ebpf.push(work.cpu_ns_per_event(EVENTS)?);
         accounting.discard()?;
     }
-    // Divide by two to get the cost per packet: the eBPF programs see each datagram when it is sent and again when it
-    // is received.
+    // Divide by two to get the cost per packet: the eBPF programs see each datagram when it is sent
+    // and again when it is received.
     let costs = Vec::from_iter(
         with_ebpf.iter().zip(&without_ebpf).map(|(with, without)| (with - without) / 2.0),
     );
@@ -121,7 +121,8 @@ fn requests(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
     work.cpu_ns_per_event(REQUESTS)?;
     let (mut without_ebpf, mut with_ebpf) = (Vec::new(), Vec::new());
     for round in 0..sizes.batches * 2 {
-        // Alternate which run goes first, with or without eBPF, so that changing machine load affects both alike.
+        // Alternate which run goes first, with or without eBPF, so that changing machine load
+        // affects both alike.
         let measure = |work: &mut WorkloadProcess, with_ebpf: &mut Vec<f64>| -> Result<()> {
             let accounting = open(fixture, true)?;
             with_ebpf.push(work.cpu_ns_per_event(REQUESTS)?);
@@ -160,8 +161,9 @@ fn requests(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
     Ok(())
 }
 
-/// Measures the time to read the eBPF counters of all tasks. The baseline reads each task's cgroup files that hold
-/// comparable data. The reported value is elapsed time, but the comparison with the baseline uses CPU time.
+/// Measures the time to read the eBPF counters of all tasks. The baseline reads each task's cgroup
+/// files that hold comparable data. The reported value is elapsed time, but the comparison with the
+/// baseline uses CPU time.
 fn snapshot(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let conditions = Conditions::now()?;
     let groups = fixture.create_cgroups(sizes.concurrent_tasks)?;
@@ -173,7 +175,8 @@ fn snapshot(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
         (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..sizes.batches {
         let (begin, before) = (Instant::now(), process_cpu_ns()?);
-        // Repeat the snapshot and take the average, because one snapshot is too short for the CPU clock's resolution.
+        // Repeat the snapshot and take the average, because one snapshot is too short for the CPU
+        // clock's resolution.
         for _ in 0..REPEATS {
             let snapshot = accounting.snapshot()?;
             anyhow::ensure!(
@@ -229,8 +232,9 @@ fn open(fixture: &Fixture, delays: bool) -> Result<Accounting> {
     Ok(accounting)
 }
 
-/// Runs the workload, and returns a text with the mean run time of each eBPF program in `names`. The times come from
-/// the kernel's eBPF statistics, and include the overhead of collecting those statistics.
+/// Runs the workload, and returns a text with the mean run time of each eBPF program in `names`.
+/// The times come from the kernel's eBPF statistics, and include the overhead of collecting those
+/// statistics.
 fn kernel_run_times(
     fixture: &Fixture,
     work: &mut WorkloadProcess,

@@ -1,4 +1,5 @@
-//! `exec`: a command in a running task, compared with Podman, and the start of a pod, compared with single tasks.
+//! `exec`: a command in a running task, compared with Podman, and the start of a pod, compared with
+//! single tasks.
 
 use std::process::Command;
 use std::time::{Duration, Instant};

@@ -74,7 +74,8 @@ struct Fixture {
 struct RecoveryTimes {
     /// Time from the leader's failure until the first write succeeded.
     commit: Duration,
-    /// Time until a framework that was subscribed before the failure received an offer from the new leader.
+    /// Time until a framework that was subscribed before the failure received an offer from the new
+    /// leader.
     offer: Duration,
     /// Time until all agents had reregistered.
     reregistration: Duration,
@@ -91,8 +92,9 @@ impl Fixture {
         let mut tenants = Tenants::subscribe(&addresses, size.frameworks).await?;
         let (agents, tasks) = (size.agents, size.tasks_per_agent);
         eprintln!("  {agents} agents with {tasks} tasks each");
-        // Reserve resources on each agent for the probe, the framework that times its first offer after a failover. The
-        // probe launches no tasks, so even a full cluster has something to offer it.
+        // Reserve resources on each agent for the probe, the framework that times its first offer
+        // after a failover. The probe launches no tasks, so even a full cluster has something to
+        // offer it.
         let resources = format!("cpus:{tasks};mem:{tasks};cpus({ROLE}):1;mem({ROLE}):32");
         let options = SimulatorOptions {
             agents,
@@ -233,8 +235,8 @@ impl Fixture {
             .write(leader)
             .await
             .context("the task that writes to the masters panicked or was cancelled")?;
-        // Kill the old leader, which is still frozen by SIGSTOP, and start it again. This benchmark does not measure
-        // what happens when a frozen leader resumes.
+        // Kill the old leader, which is still frozen by SIGSTOP, and start it again. This benchmark
+        // does not measure what happens when a frozen leader resumes.
         self.masters.signal_and_wait(leader, Signal::SIGKILL)?;
         self.masters.start_founder(leader)?;
         self.wait_for_all_agents()?;
@@ -242,8 +244,8 @@ impl Fixture {
         Ok(written?.duration_since(failed_at))
     }
 
-    /// Spawns a Tokio task that tries to set a role weight at each master other than `failed_leader`, until a
-    /// write succeeds. The Tokio task returns the time of that success.
+    /// Spawns a Tokio task that tries to set a role weight at each master other than
+    /// `failed_leader`, until a write succeeds. The Tokio task returns the time of that success.
     fn write(&mut self, failed_leader: usize) -> tokio::task::JoinHandle<Result<Instant>> {
         self.writes += 1;
         let weight = f64::from(self.writes) + 0.5;

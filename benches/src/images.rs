@@ -1,4 +1,5 @@
-//! `images`: the start of tasks in an image, and pulls, compared with tasks without an image and with Podman.
+//! `images`: the start of tasks in an image, and pulls, compared with tasks without an image and
+//! with Podman.
 //!
 //! - `podman`: Podman with its own storage.
 //! - `layers`: a large image of real files.
@@ -42,7 +43,8 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     result.with_context(|| format!("logs: {}\nbench `images` failed", cluster.logs()))
 }
 
-/// Launches many tasks at once, all with the same image that the agent has not cached, and counts the pulls.
+/// Launches many tasks at once, all with the same image that the agent has not cached, and counts
+/// the pulls.
 async fn concurrent_pulls(
     driver: &mut Driver,
     registry: &Registry,
@@ -70,8 +72,8 @@ async fn concurrent_pulls(
     })
 }
 
-/// Makes two comparisons: the start time of tasks with and without a cached image, and the total time to run a
-/// container with Mezzo and with Podman.
+/// Makes two comparisons: the start time of tasks with and without a cached image, and the total
+/// time to run a container with Mezzo and with Podman.
 async fn starts(
     driver: &mut Driver,
     podman: &Podman,
@@ -135,7 +137,8 @@ async fn starts(
 
 const CLEANUP_PAUSE: std::time::Duration = std::time::Duration::from_millis(20);
 
-/// Measures how long the agent and Podman take to pull a large image. Each round removes their cached images first.
+/// Measures how long the agent and Podman take to pull a large image. Each round removes their
+/// cached images first.
 async fn pulls(
     agent: &Agent,
     registry: &Registry,

@@ -2,7 +2,8 @@
 //!
 //! - `driver`: the framework that drives these benchmarks.
 //! - `start`: startup time of the daemons.
-//! - `rate`: completed tasks per second, compared with crun and with minimal launch implementations.
+//! - `rate`: completed tasks per second, compared with crun and with minimal launch
+//!   implementations.
 //! - `cost`: CPU time, system calls, context switches and bytes per task.
 //! - `comparison`: the same costs, compared with another build of Mezzo.
 //! - `open_loop`: latency and disk syncs at a fixed launch rate.
@@ -41,8 +42,8 @@ pub struct Sizes {
     pub crun: usize,
     /// Number of times that each daemon is started.
     pub starts: usize,
-    /// Number of tasks that run at the same time while exit latency, memory per task, idle CPU and agent recovery are
-    /// measured (module `many_tasks`).
+    /// Number of tasks that run at the same time while exit latency, memory per task, idle CPU and
+    /// agent recovery are measured (module `many_tasks`).
     pub concurrent_tasks: usize,
     /// Number of agent restarts while `concurrent_tasks` tasks are running.
     pub recoveries: usize,

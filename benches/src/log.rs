@@ -29,14 +29,14 @@ use crate::result::{Baseline, Goal, Measurement, Times, median};
 
 /// Size of an entry.
 const ENTRY_BYTES: usize = 256;
-/// Number of uncommitted commands in the throughput measurement. One variant sends each command as its own
-/// log entry. The other variant batches them into two entries of `COMMANDS_PER_ENTRY` commands each. That
-/// resembles a master, which syncs one entry while it fills the next.
+/// Number of uncommitted commands in the throughput measurement. One variant sends each command as
+/// its own log entry. The other variant batches them into two entries of `COMMANDS_PER_ENTRY`
+/// commands each. That resembles a master, which syncs one entry while it fills the next.
 const WINDOW: usize = 1024;
 const COMMANDS_PER_ENTRY: usize = WINDOW / 2;
 
-/// Maximum number of uncommitted log entries when measuring entries that hold task placements (the records of launched
-/// tasks). A real master has the same limit.
+/// Maximum number of uncommitted log entries when measuring entries that hold task placements (the
+/// records of launched tasks). A real master has the same limit.
 const PLACEMENT_WINDOW: usize = 64;
 
 /// Pause between the rounds of the throughput measurement.
@@ -183,7 +183,8 @@ fn measure_throughput(
     let [mut baseline_rates, mut batched, mut mezzo_single, mut mezzo_replicated] =
         [(); 4].map(|()| Vec::new());
     for burst in 0..=size.bursts {
-        // Let the previous round's disk writes finish, so that they do not slow down the baseline measurement.
+        // Let the previous round's disk writes finish, so that they do not slow down the baseline
+        // measurement.
         std::thread::sleep(BURST_PAUSE);
         let elapsed: Duration = baseline.append_single(200)?.into_iter().sum();
         let rates = [
@@ -219,8 +220,8 @@ fn measure_throughput(
             ),
         });
     };
-    // Set a performance goal only for the variant with many commands per log entry, because that is how real masters
-    // use the log.
+    // Set a performance goal only for the variant with many commands per log entry, because that is
+    // how real masters use the log.
     let goal = Some(Goal::AtLeast(100.0));
     add_measurement(
         "log/depth-1024-gathered",
@@ -286,7 +287,8 @@ mod tests {
         };
         let record = ENTRY_BYTES as u64 + 8;
         assert_eq!(length(0), 7 * record);
-        // A replicated write waits for only one of the two followers, so only one is expected to have all four records.
+        // A replicated write waits for only one of the two followers, so only one is expected to
+        // have all four records.
         assert!([1, 2].map(length).contains(&(4 * record)));
     }
 }

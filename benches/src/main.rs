@@ -2,8 +2,8 @@
 //! runs this program and generates the results page.
 //!
 //! A benchmark compares Mezzo with a baseline: a minimal implementation of the same work (a *floor*
-//! in the results) or a rival. The two alternate in one run, so a busy machine slows both. Results go to
-//! stdout as one JSON object per line; progress goes to stderr.
+//! in the results) or a rival. The two alternate in one run, so a busy machine slows both. Results
+//! go to stdout as one JSON object per line; progress goes to stderr.
 //!
 //! - `allocator`: the cost of allocation.
 //! - `api`: a master under load.

@@ -14,7 +14,8 @@ use mezzo_sdk::Task;
 
 use crate::launch::Driver;
 
-/// Pause after a batch, so that the kernel's removal of its namespaces does not slow down the next batch.
+/// Pause after a batch, so that the kernel's removal of its namespaces does not slow down the next
+/// batch.
 const CLEANUP_PAUSE: Duration = Duration::from_millis(1500);
 
 /// Runs `tasks` to completion, and returns the number of tasks per second.

@@ -1,4 +1,5 @@
-//! Measures the cost of plugins. Each result is a ratio to a cluster without plugins, in alternating rounds.
+//! Measures the cost of plugins. Each result is a ratio to a cluster without plugins, in
+//! alternating rounds.
 
 mod launches;
 mod policy;

@@ -1,4 +1,5 @@
-//! `recovery`: the time to recover from the power loss of a machine, with real daemons and default settings.
+//! `recovery`: the time to recover from the power loss of a machine, with real daemons and default
+//! settings.
 //!
 //! - `agents`: the loss of agents.
 //! - `leader`: the loss of the leading master.
@@ -20,7 +21,8 @@ use crate::rivals::probe::Probe;
 /// Number of masters, of agents, and of instances of the app.
 const REPLICAS: usize = 3;
 
-/// Returns the script of an instance in both systems. It reports its start to `probe`, and serves a page.
+/// Returns the script of an instance in both systems. It reports its start to `probe`, and serves a
+/// page.
 fn instance_script(probe: &Probe) -> Result<String> {
     Ok(format!("{}; {}", probe.script()?, Site::SERVER))
 }

@@ -14,7 +14,8 @@ pub struct Measurement {
     pub unit: &'static str,
     /// The target, or `None` for a purely informative figure.
     pub goal: Option<Goal>,
-    /// The result of the baseline (a minimal implementation or a rival), measured in the same run and in the same unit.
+    /// The result of the baseline (a minimal implementation or a rival), measured in the same run
+    /// and in the same unit.
     pub baseline: Option<Baseline>,
     pub conditions: Conditions,
     pub note: String,
@@ -27,8 +28,8 @@ pub enum Goal {
     AtLeast(f64),
 }
 
-/// The reference result that Mezzo's result is compared with. It comes from a minimal implementation of the same work,
-/// or from a competing system.
+/// The reference result that Mezzo's result is compared with. It comes from a minimal
+/// implementation of the same work, or from a competing system.
 pub struct Baseline {
     pub value: f64,
     /// The median of the per-round ratios.
@@ -36,8 +37,8 @@ pub struct Baseline {
 }
 
 impl Baseline {
-    /// Computes the baseline from Mezzo's `samples` and the `reference` samples. Samples with the same index
-    /// were measured in the same round.
+    /// Computes the baseline from Mezzo's `samples` and the `reference` samples. Samples with the
+    /// same index were measured in the same round.
     ///
     /// # Panics
     /// If there are no samples.
@@ -79,7 +80,8 @@ pub struct Samples {
 }
 
 impl Samples {
-    /// Returns the median of the rounds' ratios. `subject` and `reference` describe the two sides in the note.
+    /// Returns the median of the rounds' ratios. `subject` and `reference` describe the two sides
+    /// in the note.
     pub fn ratio(
         &self,
         name: &'static str,

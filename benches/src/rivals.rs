@@ -1,5 +1,5 @@
-//! `rivals`: runs the same workload on Mezzo, Mesos and Nomad. `docs/development/performance.md` explains the
-//! method.
+//! `rivals`: runs the same workload on Mezzo, Mesos and Nomad. `docs/development/performance.md`
+//! explains the method.
 //!
 //! - `round`: the workload and its measurements.
 //! - `probe`: observes the start of tasks.
@@ -57,7 +57,8 @@ pub fn install() -> Result<PathBuf> {
     install_with(INSTALL_SCRIPT, "rivals")
 }
 
-/// Runs the script `installer` on the directory `name` below Cargo's target directory, and returns that directory.
+/// Runs the script `installer` on the directory `name` below Cargo's target directory, and returns
+/// that directory.
 pub fn install_with(installer: &str, name: &str) -> Result<PathBuf> {
     let executable = std::env::current_exe().context("cannot locate this executable")?;
     let target = executable

@@ -1,4 +1,5 @@
-//! `router`: the CPU time and the memory of `mezzo router`, compared with nginx and Traefik on the same backend.
+//! `router`: the CPU time and the memory of `mezzo router`, compared with nginx and Traefik on the
+//! same backend.
 //!
 //! - `servers`: starts the proxies and the backend.
 //! - `load`: sends requests, and measures their cost.

@@ -1,4 +1,5 @@
-//! The mechanisms of scheduling. Each experiment compares a cluster that uses a mechanism with a cluster that does not.
+//! The mechanisms of scheduling. Each experiment compares a cluster that uses a mechanism with a
+//! cluster that does not.
 //!
 //! - `commits`: optimistic offers and gangs, on simulated agents.
 //! - `client`: the framework of those experiments.
@@ -18,7 +19,8 @@ use crate::result::{Baseline, Goal, Measurement, median};
 /// The callback that receives each measurement.
 type Report<'a> = &'a mut dyn FnMut(Measurement);
 
-/// Returns the median ratio of pairs of samples in `unit`, the first with the mechanism and the second without it.
+/// Returns the median ratio of pairs of samples in `unit`, the first with the mechanism and the
+/// second without it.
 fn ratio(name: &'static str, goal: Goal, pairs: &[[f64; 2]], unit: &str) -> Result<Measurement> {
     let [with, without] = [0, 1].map(|side| Vec::from_iter(pairs.iter().map(|pair| pair[side])));
     Ok(Measurement {

@@ -1,4 +1,5 @@
-//! `web`: the web interface of a large cluster with simulated agents. `web/bench/measure.js` drives Chromium.
+//! `web`: the web interface of a large cluster with simulated agents. `web/bench/measure.js` drives
+//! Chromium.
 
 mod tabs;
 
@@ -31,7 +32,8 @@ const FEW_TASKS: usize = 100;
 const TABS: usize = 100;
 /// Launches per second while the heap is measured. They replace all visible rows in every update.
 const CHANGE_RATE: u32 = 200;
-/// Room for twice the tasks that keep running, because the frameworks that cause changes hold offers too.
+/// Room for twice the tasks that keep running, because the frameworks that cause changes hold
+/// offers too.
 const AGENT_RESOURCES: &str = "cpus:40;mem:40960";
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../web/bench/measure.js");
 

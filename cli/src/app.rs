@@ -1,4 +1,5 @@
-//! `mezzo app`, `mezzo job`, `mezzo routes`, `mezzo domain` and `mezzo secret`, the clients of the app scheduler.
+//! `mezzo app`, `mezzo job`, `mezzo routes`, `mezzo domain` and `mezzo secret`, the clients of the
+//! app scheduler.
 
 mod acme;
 mod apply;
@@ -67,7 +68,8 @@ pub(crate) struct AppArguments {
 enum AppCommand {
     /// Create an app, and keep its instances running.
     Create(Box<Definition<ServiceFlags>>),
-    /// Change an app, and replace its instances step by step. Settings without a flag stay as they are.
+    /// Change an app, and replace its instances step by step. Settings without a flag stay as they
+    /// are.
     Update(Box<Definition<ServiceFlags>>),
     /// List apps.
     #[command(alias = "list")]
@@ -101,7 +103,8 @@ enum AppCommand {
     },
     /// List the stored versions of an app, and their changes.
     Versions(Name),
-    /// Return to the last configuration that worked. Other apps, volumes and the number of instances stay.
+    /// Return to the last configuration that worked. Other apps, volumes and the number of
+    /// instances stay.
     Rollback {
         #[command(flatten)]
         app: Name,
@@ -179,7 +182,8 @@ enum CommonCommand {
 
 #[derive(Debug, clap::Args)]
 struct Name {
-    /// Name such as web, or a path with groups such as /shop/web. If the context has a role, web means /ROLE/web.
+    /// Name such as web, or a path with groups such as /shop/web. If the context has a role, web
+    /// means /ROLE/web.
     #[arg(value_name = "NAME")]
     id: RelativeId,
 }

@@ -77,13 +77,13 @@ pub(crate) fn command_line() -> clap::Command {
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Connection")]
 pub(crate) struct Global {
-    /// Context with the masters, identity and default role; daemons ignore it [default: the current context, unless
-    /// --master is set]
+    /// Context with the masters, identity and default role; daemons ignore it [default: the current
+    /// context, unless --master is set]
     #[arg(long, value_name = "NAME", global = true, env = "MEZZO_CONTEXT")]
     pub(crate) context: Option<ContextName>,
 
-    /// Addresses of the masters: HOST:PORT[,HOST:PORT...], zk://HOST:PORT,.../PATH, srv://NAME, or file:///PATH
-    /// of a file that contains one of these. Requests go to the leader.
+    /// Addresses of the masters: HOST:PORT[,HOST:PORT...], zk://HOST:PORT,.../PATH, srv://NAME, or
+    /// file:///PATH of a file that contains one of these. Requests go to the leader.
     #[arg(
         long,
         value_name = "MASTERS",
@@ -132,8 +132,9 @@ impl Global {
     }
 }
 
-/// Returns hidden copies of the [`Global`] flags, for a subcommand that ignores them. clap prefers a subcommand's own
-/// flag to the global flag with the same id, so the subcommand still accepts the flags but its help omits them.
+/// Returns hidden copies of the [`Global`] flags, for a subcommand that ignores them. clap prefers
+/// a subcommand's own flag to the global flag with the same id, so the subcommand still accepts the
+/// flags but its help omits them.
 pub(crate) fn hidden_global_flags() -> Vec<Arg> {
     let global = Global::augment_args(clap::Command::new("mezzo"));
     global.get_arguments().map(|flag| flag.clone().hide(true)).collect()
@@ -192,7 +193,8 @@ pub(crate) enum Command {
     Service(ServiceArguments),
     /// Run a command on the cluster, show its output and exit with its exit code.
     Run(RunArguments),
-    /// Print a link that logs in to the web interface. With TLS, serve the page on this machine until Ctrl-C.
+    /// Print a link that logs in to the web interface. With TLS, serve the page on this machine
+    /// until Ctrl-C.
     Ui(UiArguments),
     /// List, choose and edit the named settings for clusters.
     #[command(subcommand)]
@@ -208,14 +210,16 @@ pub(crate) enum Command {
     Agents(AgentsArguments),
     /// List masters.
     Masters,
-    /// Inspect, verify, back up or restore the masters' replicated log. For task output, see `logs`.
+    /// Inspect, verify, back up or restore the masters' replicated log. For task output, see
+    /// `logs`.
     #[command(subcommand)]
     #[cfg(feature = "daemons")]
     Log(LogCommand),
     /// Mark an agent and its tasks as permanently gone, and ban its id from registering again.
     ///
-    /// This cannot be undone. If the agent still runs or returns, it kills its tasks. Stateful services give up their
-    /// volumes on the agent, and replace those nodes. The command deletes no files.
+    /// This cannot be undone. If the agent still runs or returns, it kills its tasks. Stateful
+    /// services give up their volumes on the agent, and replace those nodes. The command deletes no
+    /// files.
     MarkAgentGone {
         /// The agent's host, or its id as `mezzo agents` shows it.
         agent: String,
@@ -294,7 +298,8 @@ pub(crate) enum Command {
 }
 
 impl Command {
-    /// Returns whether the command takes its settings from a context. A daemon must never act as the user who starts it.
+    /// Returns whether the command takes its settings from a context. A daemon must never act as
+    /// the user who starts it.
     pub(crate) fn uses_context(&self) -> bool {
         match self {
             #[cfg(feature = "daemons")]
@@ -318,8 +323,8 @@ impl Command {
     }
 }
 
-/// Adds the corrected command to common usage errors, such as `mezzo run echo` and `mezzo log TASK`. `line` is the command
-/// line that caused the error.
+/// Adds the corrected command to common usage errors, such as `mezzo run echo` and
+/// `mezzo log TASK`. `line` is the command line that caused the error.
 pub(crate) fn add_tip(mut error: clap::Error, line: &[OsString]) -> clap::Error {
     let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
     let usage = context(ContextKind::Usage);
@@ -342,10 +347,11 @@ pub(crate) fn add_tip(mut error: clap::Error, line: &[OsString]) -> clap::Error 
     error
 }
 
-/// Returns `line`, a `mezzo run` command, with the missing `--` inserted. Replaces the flags with `[OPTIONS]`, because
-/// they may contain passwords.
+/// Returns `line`, a `mezzo run` command, with the missing `--` inserted. Replaces the flags with
+/// `[OPTIONS]`, because they may contain passwords.
 fn corrected_run(line: &[OsString]) -> String {
-    // clap reports the unexpected word but not its position, and the same word may also be the value of a flag.
+    // clap reports the unexpected word but not its position, and the same word may also be the
+    // value of a flag.
     let is_unexpected = |index: usize| {
         Arguments::try_parse_from(&line[..=index])
             .is_err_and(|error| error.kind() == ErrorKind::UnknownArgument)

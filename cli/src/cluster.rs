@@ -1,5 +1,5 @@
-//! The commands that set up and operate a cluster. The crate `mezzo-enrollment` handles the keys and calls of
-//! `mezzo cluster`, `mezzo users` and `mezzo login`.
+//! The commands that set up and operate a cluster. The crate `mezzo-enrollment` handles the keys
+//! and calls of `mezzo cluster`, `mezzo users` and `mezzo login`.
 //!
 //! | module | purpose |
 //! |---|---|
@@ -46,7 +46,8 @@ use crate::output::failure::Failure;
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum ClusterCommand {
-    /// Create a secure cluster with this machine as its first master, and print the commands for the other machines.
+    /// Create a secure cluster with this machine as its first master, and print the commands for
+    /// the other machines.
     #[cfg(feature = "daemons")]
     #[command(args(crate::arguments::hidden_global_flags()))]
     Init(machine::InitArguments),
@@ -58,7 +59,8 @@ pub(crate) enum ClusterCommand {
     #[cfg(feature = "daemons")]
     #[command(args(crate::arguments::hidden_global_flags()))]
     AddRouter(machine::add_router::AddRouterArguments),
-    /// Take this machine out of its cluster: stop its daemons and tasks, and delete its keys and state, but keep the files of its volumes.
+    /// Take this machine out of its cluster: stop its daemons and tasks, and delete its keys and
+    /// state, but keep the files of its volumes.
     #[cfg(feature = "daemons")]
     #[command(args(crate::arguments::hidden_global_flags()))]
     Reset(machine::reset::ResetArguments),
@@ -74,7 +76,8 @@ pub(crate) enum ClusterCommand {
         #[command(subcommand)]
         command: Option<network::NetworkCommand>,
     },
-    /// Show or change how https:// routes get certificates from Let's Encrypt or another ACME authority.
+    /// Show or change how https:// routes get certificates from Let's Encrypt or another ACME
+    /// authority.
     Acme(crate::app::AcmeArguments),
     /// Show or change the ports that TCP routes may use.
     Router(crate::app::RouterSettingsArguments),

@@ -1,4 +1,5 @@
-//! The daemons, and the commands that work on their files. This module needs Linux and the feature `daemons`.
+//! The daemons, and the commands that work on their files. This module needs Linux and the feature
+//! `daemons`.
 //!
 //! | module | purpose |
 //! |---|---|
@@ -42,15 +43,17 @@ use crate::output::print_text;
 /// The variable in which `mezzo cluster … --foreground` passes its pid to the daemons.
 pub(crate) const SUPERVISOR_VARIABLE: &str = "MEZZO_SUPERVISOR_PID";
 
-/// Same values as `OOMScoreAdjust` in the packaged systemd units. A scheduler or a router must be killed before a master or an agent.
+/// Same values as `OOMScoreAdjust` in the packaged systemd units. A scheduler or a router must be
+/// killed before a master or an agent.
 const DAEMON_OOM_SCORE: &str = "-900";
 const SCHEDULER_OOM_SCORE: &str = "-500";
 
-/// Permissions that a daemon removes from new files. Private files and directories are created with stricter modes.
+/// Permissions that a daemon removes from new files. Private files and directories are created with
+/// stricter modes.
 const UMASK: Mode = Mode::S_IWGRP.union(Mode::S_IWOTH);
 
-/// Prepares this process for `command`. Call it before any thread starts, because existing threads would keep their
-/// privileges.
+/// Prepares this process for `command`. Call it before any thread starts, because existing threads
+/// would keep their privileges.
 pub(crate) fn prepare_process(command: &Command) -> Result<(), Failure> {
     mezzo_fault_points::arm().map_err(|error| Failure::of(&error))?;
     set_umask(command);
@@ -62,7 +65,8 @@ pub(crate) fn prepare_process(command: &Command) -> Result<(), Failure> {
     end_with_supervisor(command)
 }
 
-/// Makes the kernel kill a daemon whose supervisor is killed. The daemon would otherwise block the next start.
+/// Makes the kernel kill a daemon whose supervisor is killed. The daemon would otherwise block the
+/// next start.
 fn end_with_supervisor(command: &Command) -> Result<(), Failure> {
     let supervisor = std::env::var(SUPERVISOR_VARIABLE).ok().filter(|_| is_daemon(command));
     let Some(supervisor) = supervisor else { return Ok(()) };
@@ -108,8 +112,9 @@ fn is_daemon(command: &Command) -> bool {
     )
 }
 
-/// Replaces the inherited umask if this process is a daemon. A looser umask would let other users write to its files
-/// and cgroups, and a stricter umask would lock tasks out of their sandboxes and volumes.
+/// Replaces the inherited umask if this process is a daemon. A looser umask would let other users
+/// write to its files and cgroups, and a stricter umask would lock tasks out of their sandboxes and
+/// volumes.
 fn set_umask(command: &Command) {
     // `mezzo cluster` creates directories for the daemons.
     if is_daemon(command) || matches!(command, Command::Cluster(_)) {
@@ -117,9 +122,10 @@ fn set_umask(command: &Command) {
     }
 }
 
-/// Lowers `oom_score_adj` if this process is a daemon, so that the OOM killer picks other processes first. This matters
-/// because tasks can exhaust the host's memory with allocations that their cgroup limit does not cover, such as netlink
-/// socket queues. Does nothing if an operator has already set a score.
+/// Lowers `oom_score_adj` if this process is a daemon, so that the OOM killer picks other processes
+/// first. This matters because tasks can exhaust the host's memory with allocations that their
+/// cgroup limit does not cover, such as netlink socket queues. Does nothing if an operator has
+/// already set a score.
 fn lower_oom_score(command: &Command) {
     if !is_daemon(command) {
         return;

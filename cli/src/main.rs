@@ -14,8 +14,9 @@
 //!
 //! Without the feature `daemons`, the program is a client that also builds for macOS and Windows.
 //!
-//! Results go to stdout, diagnostics to stderr. Exit codes: 0 for success, 1 for failure, 2 for a usage error.
-//! `mezzo run` exits with the code of its task, and `mezzo exec` with the code of its command.
+//! Results go to stdout, diagnostics to stderr. Exit codes: 0 for success, 1 for failure, 2 for a
+//! usage error. `mezzo run` exits with the code of its task, and `mezzo exec` with the code of its
+//! command.
 
 mod app;
 mod arguments;
@@ -37,8 +38,8 @@ use crate::arguments::{Arguments, Command};
 use crate::client::{context, diagnosis};
 use crate::output::failure::Failure;
 
-/// Uses jemalloc instead of glibc's malloc, also for RocksDB. Daemons run for months and allocate from many threads, so
-/// glibc's heap would fragment and stay at its peak size.
+/// Uses jemalloc instead of glibc's malloc, also for RocksDB. Daemons run for months and allocate
+/// from many threads, so glibc's heap would fragment and stay at its peak size.
 #[cfg(feature = "daemons")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
@@ -49,7 +50,8 @@ fn main() -> ExitCode {
 
 fn run() -> ExitCode {
     let argv = Vec::from_iter(std::env::args_os());
-    // clap's `exit` prints the help or the version and exits with 0, or prints a usage error and exits with 2.
+    // clap's `exit` prints the help or the version and exits with 0, or prints a usage error and
+    // exits with 2.
     let matches = arguments::command_line()
         .try_get_matches_from(&argv)
         .unwrap_or_else(|error| arguments::add_tip(error, &argv).exit());
@@ -73,7 +75,8 @@ fn run() -> ExitCode {
     let outcome = runtime
         .block_on(dispatch(arguments, &matches))
         .map_err(|failure| runtime.block_on(diagnosis::diagnose(&global, failure)));
-    // The runtime's blocking threads may hang, for example in a write to a terminal paused with Ctrl-S.
+    // The runtime's blocking threads may hang, for example in a write to a terminal paused with
+    // Ctrl-S.
     runtime.shutdown_timeout(platform::SHUTDOWN_TIMEOUT);
     let code = match outcome {
         Ok(code) => code,
@@ -88,8 +91,8 @@ fn run() -> ExitCode {
     };
     // Ignore the error: stdout may be closed, and the process is about to exit.
     let _ = std::io::stdout().flush();
-    // RocksDB threads may still be running. A normal exit would destroy the statics they use, and the process
-    // would abort. All acknowledged writes are already on disk.
+    // RocksDB threads may still be running. A normal exit would destroy the statics they use, and
+    // the process would abort. All acknowledged writes are already on disk.
     #[cfg(feature = "daemons")]
     mezzo_agent_sys::exit_at_once(code);
     #[cfg(not(feature = "daemons"))]

@@ -1,4 +1,5 @@
-//! The output of all commands. A list on stdout is a plain table for people, or an array of flat objects for programs.
+//! The output of all commands. A list on stdout is a plain table for people, or an array of flat
+//! objects for programs.
 //!
 //! | module | purpose |
 //! |---|---|
@@ -24,12 +25,13 @@ use serde::Serialize;
 
 use self::failure::Failure;
 
-/// Maximum length of a table cell in characters, except in the last column. Every row is padded to the longest cell of
-/// each column, so one very long name would otherwise enlarge all rows. Ids have at most 255 bytes, so they fit.
+/// Maximum length of a table cell in characters, except in the last column. Every row is padded to
+/// the longest cell of each column, so one very long name would otherwise enlarge all rows. Ids
+/// have at most 255 bytes, so they fit.
 const CELL_CHARS_MAX: usize = 256;
 
-/// Temporary content of the last column while the table is laid out. It marks the end of the other columns' padding,
-/// and is then replaced with the real cell.
+/// Temporary content of the last column while the table is laid out. It marks the end of the other
+/// columns' padding, and is then replaced with the real cell.
 const PLACEHOLDER: &str = "|";
 
 /// Output format of a list.
@@ -41,8 +43,9 @@ pub(crate) enum Format {
     Json,
 }
 
-/// An item of a list. `Serialize` gives its JSON form: a flat object in which absent values are null. Field names
-/// end in their unit, as in `duration_seconds`. A field with several entries holds a list of such objects.
+/// An item of a list. `Serialize` gives its JSON form: a flat object in which absent values are
+/// null. Field names end in their unit, as in `duration_seconds`. A field with several entries
+/// holds a list of such objects.
 pub(crate) trait Row: Serialize {
     const HEADINGS: &'static [&'static str];
     /// Headings of the columns that the table omits if all their cells are empty.
@@ -66,7 +69,8 @@ pub(crate) fn print_text(text: &str) -> Result<(), Failure> {
     print_raw(&terminal::escape_lines(text))
 }
 
-/// Prints text to stdout without escaping: for scripts, and for text whose escape sequences this program wrote itself.
+/// Prints text to stdout without escaping: for scripts, and for text whose escape sequences this
+/// program wrote itself.
 pub(crate) fn print_raw(text: &str) -> Result<(), Failure> {
     let mut stdout = std::io::stdout().lock();
     stdout.write_all(text.as_bytes())?;

@@ -1,5 +1,5 @@
-//! The master's API, on one port: HTTP/1.1 for Mesos clients and gRPC for new clients. Handlers only translate;
-//! the core implements the calls for both transports.
+//! The master's API, on one port: HTTP/1.1 for Mesos clients and gRPC for new clients. Handlers
+//! only translate; the core implements the calls for both transports.
 
 mod agent_link;
 mod allocation_service;
@@ -72,8 +72,8 @@ pub(crate) use reservations::operation_of;
 pub(crate) use routes::{GUARDED_ENDPOINTS, endpoint, is_under, router, static_routes};
 pub(crate) use scheduler_http::Encoding;
 
-/// Maximum size of a request body or gRPC message in bytes; enough for an ACCEPT with tens of thousands of
-/// tasks.
+/// Maximum size of a request body or gRPC message in bytes; enough for an ACCEPT with tens of
+/// thousands of tasks.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 64 * 1024 * 1024;
 
 /// State shared by all handlers.
@@ -114,14 +114,15 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    /// Reserves the memory of a decoded request in the budget. Returns the handle with which to send that request to
-    /// the leader loop.
+    /// Reserves the memory of a decoded request in the budget. Returns the handle with which to
+    /// send that request to the leader loop.
     fn handle_for(&self, request: &impl Required) -> Result<Handle, BudgetExhausted> {
         Ok(self.handle.charged(self.budget.charge(memory_of(request))?))
     }
 }
 
-/// Rejects a new framework while the disk is full, because the framework would have to be persisted.
+/// Rejects a new framework while the disk is full, because the framework would have to be
+/// persisted.
 fn may_subscribe(store: &Store, call: &Call) -> Result<(), Shortage> {
     let info = call.subscribe.as_ref().map(|subscribe| &subscribe.framework_info);
     match info.is_none_or(|info| info.id.is_none()) {
@@ -130,10 +131,12 @@ fn may_subscribe(store: &Store, call: &Call) -> Result<(), Shortage> {
     }
 }
 
-/// Parses a gRPC message. Large messages are parsed on blocking threads, a few at a time, like HTTP bodies.
+/// Parses a gRPC message. Large messages are parsed on blocking threads, a few at a time, like HTTP
+/// bodies.
 ///
-/// `charge` is the reservation for `bytes` in the request memory budget. Pass an empty `charge` for a message from a
-/// gRPC stream, because the stream itself holds the reservation for its latest message.
+/// `charge` is the reservation for `bytes` in the request memory budget. Pass an empty `charge` for
+/// a message from a gRPC stream, because the stream itself holds the reservation for its latest
+/// message.
 async fn parse_message<T: Send + 'static>(
     bytes: Bytes,
     charge: Charge,

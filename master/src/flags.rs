@@ -1,4 +1,5 @@
-//! Flags of the master. Names match those of Mesos where it has the flag, and may be written with underscores.
+//! Flags of the master. Names match those of Mesos where it has the flag, and may be written with
+//! underscores.
 
 pub(crate) mod access;
 pub(crate) mod allocation;
@@ -46,8 +47,8 @@ impl Election {
 /// Flags of `mezzo master`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Flags {
-    /// IP address to listen on. A non-loopback address requires authentication (--credentials or --tls-ca) or
-    /// --insecure.
+    /// IP address to listen on. A non-loopback address requires authentication (--credentials or
+    /// --tls-ca) or --insecure.
     #[arg(long, default_value = "127.0.0.1")]
     pub ip: IpAddr,
 
@@ -59,8 +60,9 @@ pub struct Flags {
     #[arg(long)]
     pub hostname: Option<String>,
 
-    /// Masters that bootstrap a new cluster, such as m1:5050,m2:5050,m3:5050. Use the same list on each master;
-    /// one entry must match --hostname and --port. Does not change the membership of an existing cluster.
+    /// Masters that bootstrap a new cluster, such as m1:5050,m2:5050,m3:5050. Use the same list on
+    /// each master; one entry must match --hostname and --port. Does not change the membership of
+    /// an existing cluster.
     #[arg(long, alias = "initial_cluster", value_name = "HOST:PORT,…", value_delimiter = ',', value_parser = master_address)]
     #[arg(help_heading = "High availability")]
     pub initial_cluster: Vec<String>,
@@ -73,15 +75,17 @@ pub struct Flags {
     #[arg(long, alias = "advertise_ip", value_name = "IP")]
     pub advertise_ip: Option<IpAddr>,
 
-    /// ZooKeeper URL at which to publish the leader for Mesos tools, such as zk://zk1:2181,zk2:2181/mezzo, or
-    /// file:///PATH of a file with the URL. The masters themselves need it only with --election=zookeeper. With
-    /// --credentials or --jwt-keys and without TLS, the URL must contain a password: zk://USER:PASSWORD@zk1/mezzo.
+    /// ZooKeeper URL at which to publish the leader for Mesos tools, such as
+    /// zk://zk1:2181,zk2:2181/mezzo, or file:///PATH of a file with the URL. The masters themselves
+    /// need it only with --election=zookeeper. With --credentials or --jwt-keys and without TLS,
+    /// the URL must contain a password: zk://USER:PASSWORD@zk1/mezzo.
     #[arg(long, value_name = "ZK")]
     #[arg(help_heading = "High availability")]
     pub zk: Option<String>,
 
-    /// Trigger of leader elections. With raft, masters campaign as soon as the leader is lost. With zookeeper,
-    /// only the master with the oldest ZooKeeper node campaigns, as in Mesos. Use the same value on all masters.
+    /// Trigger of leader elections. With raft, masters campaign as soon as the leader is lost. With
+    /// zookeeper, only the master with the oldest ZooKeeper node campaigns, as in Mesos. Use the
+    /// same value on all masters.
     #[arg(long, value_enum, default_value_t = Election::Raft)]
     #[arg(help_heading = "High availability")]
     pub election: Election,
@@ -105,8 +109,8 @@ pub struct Flags {
     #[arg(long)]
     pub cluster: Option<String>,
 
-    /// Fault domain of this master, such as eu-1/eu-1a, or JSON as in Mesos. Agents in other regions are
-    /// offered only to frameworks with the capability REGION_AWARE.
+    /// Fault domain of this master, such as eu-1/eu-1a, or JSON as in Mesos. Agents in other
+    /// regions are offered only to frameworks with the capability REGION_AWARE.
     #[arg(long, value_name = "REGION/ZONE", value_parser = mezzo_types::parse_domain)]
     pub domain: Option<v1::DomainInfo>,
 
@@ -115,8 +119,9 @@ pub struct Flags {
     #[arg(help_heading = "Agents")]
     pub require_agent_domain: bool,
 
-    /// Turn the cluster network on with this range, such as 10.192.0.0/12, or with `local` for a single machine. Has no
-    /// effect once the network is on; `mezzo cluster network set` changes it.
+    /// Turn the cluster network on with this range, such as 10.192.0.0/12, or with `local` for a
+    /// single machine. Has no effect once the network is on; `mezzo cluster network set` changes
+    /// it.
     #[arg(long, value_name = "CIDR", help_heading = "Agents")]
     pub cluster_network: Option<InitialNetwork>,
 
@@ -125,8 +130,9 @@ pub struct Flags {
     #[arg(value_parser = clap::value_parser!(u16).range(TUNNEL_PORTS))]
     pub cluster_network_port: Option<u16>,
 
-    /// Principals that own the DNS names below NAME.mesos, separated by commas. Unless listed here, marathon and
-    /// services belong to the principals of those names. Use the same value on all masters.
+    /// Principals that own the DNS names below NAME.mesos, separated by commas. Unless listed here,
+    /// marathon and services belong to the principals of those names. Use the same value on all
+    /// masters.
     #[arg(long, value_name = "NAME=PRINCIPAL", value_delimiter = ',', help_heading = "Security")]
     pub dns_owners: Vec<ZoneOwner>,
 
@@ -169,7 +175,8 @@ pub struct Flags {
     #[arg(help_heading = "Agents")]
     pub max_agent_ping_timeouts: u32,
 
-    /// Time after which a connection is closed if the peer does not respond or read; at least 1secs.
+    /// Time after which a connection is closed if the peer does not respond or read; at least
+    /// 1secs.
     #[arg(long, alias = "peer_timeout", default_value = "2mins", value_parser = peer_timeout)]
     #[arg(value_name = "TIME", help_heading = "Limits")]
     pub peer_timeout: Duration,
@@ -179,19 +186,20 @@ pub struct Flags {
     #[arg(value_name = "TIME", help_heading = "Agents")]
     pub agent_reregister_timeout: Duration,
 
-    /// Maximum rate at which agents are marked unreachable, such as 1/10mins. Agents that recover while they
-    /// wait are not marked [default: no limit]
+    /// Maximum rate at which agents are marked unreachable, such as 1/10mins. Agents that recover
+    /// while they wait are not marked [default: no limit]
     #[arg(long, alias = "agent_removal_rate_limit", value_name = "N/TIME", value_parser = rate_limit)]
     #[arg(help_heading = "Agents")]
     pub agent_removal_rate_limit: Option<RateLimit>,
 
-    /// Maximum percentage of agents that may be marked unreachable for not re-registering with a new
-    /// leader. If more agents are missing, the master exits instead.
+    /// Maximum percentage of agents that may be marked unreachable for not re-registering with a
+    /// new leader. If more agents are missing, the master exits instead.
     #[arg(long, alias = "recovery_agent_removal_limit", default_value = "100%", value_name = "N%", value_parser = percentage)]
     #[arg(help_heading = "Agents")]
     pub recovery_agent_removal_limit: f64,
 
-    /// Rate limits for framework calls, by principal: JSON as in Mesos, or file:///PATH [default: no limit]
+    /// Rate limits for framework calls, by principal: JSON as in Mesos, or file:///PATH [default:
+    /// no limit]
     #[arg(long, alias = "rate_limits", value_name = "JSON", value_parser = crate::leader::rate_limits::rate_limits)]
     #[arg(help_heading = "Limits")]
     pub rate_limits: Option<CallRates>,
@@ -206,7 +214,8 @@ pub struct Flags {
     #[arg(value_name = "TIME", help_heading = "Agents")]
     pub registry_max_agent_age: Duration,
 
-    /// Maximum number of unreachable agents, and of gone agents, in the registry. The oldest are removed first.
+    /// Maximum number of unreachable agents, and of gone agents, in the registry. The oldest are
+    /// removed first.
     #[arg(long, alias = "registry_max_agent_count", default_value_t = 102_400)]
     #[arg(help_heading = "Agents")]
     pub registry_max_agent_count: usize,
@@ -224,15 +233,16 @@ pub struct Flags {
     #[arg(help_heading = "Limits")]
     pub max_completed_tasks_per_framework: usize,
 
-    /// Maximum number of event subscribers. Beyond this limit, the oldest subscription of the principal that has the
-    /// most subscriptions is closed.
+    /// Maximum number of event subscribers. Beyond this limit, the oldest subscription of the
+    /// principal that has the most subscriptions is closed.
     #[arg(long, alias = "max_operator_event_stream_subscribers", default_value_t = crate::view::SUBSCRIBERS_MAX)]
     #[arg(help_heading = "Limits")]
     pub max_operator_event_stream_subscribers: usize,
 }
 
 impl Flags {
-    /// Returns the core's configuration. The `MasterInfo` is filled in when this master becomes the leader.
+    /// Returns the core's configuration. The `MasterInfo` is filled in when this master becomes the
+    /// leader.
     pub(crate) fn core_config(&self) -> Config {
         let mut config = Config::new(v1::MasterInfo::default());
         config.root_submissions = self.root_submissions;
@@ -256,7 +266,8 @@ impl Flags {
         self.cluster_format_max.unwrap_or(NEWEST_FORMAT)
     }
 
-    /// Returns the rules that protect the master's port from malicious web pages (DNS rebinding, cross-site requests).
+    /// Returns the rules that protect the master's port from malicious web pages (DNS rebinding,
+    /// cross-site requests).
     pub(crate) fn page_rules(&self) -> PageRules {
         let names = self.hostname.iter().chain(&self.initial_cluster);
         self.pages.rules(self.ip, names.map(String::as_str))

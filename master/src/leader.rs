@@ -1,8 +1,9 @@
-//! The leader loop: takes the next input, passes it to the core, and carries out the resulting effects.
+//! The leader loop: takes the next input, passes it to the core, and carries out the resulting
+//! effects.
 //!
-//! The inputs that are processed together form a *round*. All `Persist` effects of one round go into one entry of the
-//! replicated log. Messages that depend on these effects wait in the [`Outbox`] until the entry is committed. The loop
-//! itself never waits for the disk or for a peer.
+//! The inputs that are processed together form a *round*. All `Persist` effects of one round go
+//! into one entry of the replicated log. Messages that depend on these effects wait in the
+//! [`Outbox`] until the entry is committed. The loop itself never waits for the disk or for a peer.
 
 pub(crate) mod audit;
 pub(crate) mod confirmations;
@@ -57,32 +58,34 @@ use crate::view::View;
 
 mod slow_frameworks;
 
-/// Maximum number of inputs that the loop processes before it commits their changes together (one round). The limit
-/// keeps a flood of inputs from starving the loop's other work.
+/// Maximum number of inputs that the loop processes before it commits their changes together (one
+/// round). The limit keeps a flood of inputs from starving the loop's other work.
 const ROUND_INPUTS: usize = 512;
-/// Maximum time that the loop spends on inputs before it commits their changes together (one round). Without the limit,
-/// a mass re-registration of agents would delay every other request in the same round.
+/// Maximum time that the loop spends on inputs before it commits their changes together (one
+/// round). Without the limit, a mass re-registration of agents would delay every other request in
+/// the same round.
 const ROUND_TIME: Duration = Duration::from_millis(4);
 
-/// Maximum number of uncommitted log entries. Further commands are batched into the next entry, so a slow disk
-/// gets few large writes.
+/// Maximum number of uncommitted log entries. Further commands are batched into the next entry, so
+/// a slow disk gets few large writes.
 const IN_FLIGHT_MAX: usize = 64;
 
-/// Maximum total size of uncommitted entries. The log and the store buffer them until they are on disk, and
-/// fail if that takes too much memory.
+/// Maximum total size of uncommitted entries. The log and the store buffer them until they are on
+/// disk, and fail if that takes too much memory.
 const IN_FLIGHT_BYTES_MAX: usize = 4 << 20;
 
-/// Maximum number of entries in `Leader::unlogged`, which tracks commands that were too large for the log. Beyond it,
-/// the oldest entry is forgotten.
+/// Maximum number of entries in `Leader::unlogged`, which tracks commands that were too large for
+/// the log. Beyond it, the oldest entry is forgotten.
 const UNLOGGED_MAX: usize = 4096;
 
-/// Time for which the removal of a task from the registry is delayed, so that it can share a log entry with other
-/// commands and needs no disk sync of its own. Only the acknowledgement to the agent waits for the removal, and the
-/// agent resends an unacknowledged update only after ten seconds.
+/// Time for which the removal of a task from the registry is delayed, so that it can share a log
+/// entry with other commands and needs no disk sync of its own. Only the acknowledgement to the
+/// agent waits for the removal, and the agent resends an unacknowledged update only after ten
+/// seconds.
 const REMOVALS_WAIT: Duration = Duration::from_millis(200);
 
-/// Number of delayed task removals at which they are appended to the log at once, without waiting for `REMOVALS_WAIT`.
-/// This many easily fit into one log entry.
+/// Number of delayed task removals at which they are appended to the log at once, without waiting
+/// for `REMOVALS_WAIT`. This many easily fit into one log entry.
 const REMOVALS_MAX: usize = 4096;
 
 /// An outgoing message of the core.
@@ -96,8 +99,8 @@ enum Outgoing {
 }
 
 impl Outgoing {
-    /// Returns whether this is the first message on a connection: SUBSCRIBED for a framework, or `Registered` for an
-    /// agent.
+    /// Returns whether this is the first message on a connection: SUBSCRIBED for a framework, or
+    /// `Registered` for an agent.
     fn is_greeting(&self) -> bool {
         match self {
             Self::Event(event) => event.r#type == Some(event::Type::Subscribed as i32),
@@ -121,12 +124,13 @@ impl Outgoing {
 
 /// Interface from the leader loop to the replicated log.
 pub(crate) trait Log {
-    /// Appends an entry to the log. The loop receives a `LogNotification::Committed` when the entry is committed.
+    /// Appends an entry to the log. The loop receives a `LogNotification::Committed` when the entry
+    /// is committed.
     fn append(&self, payload: Vec<u8>) -> anyhow::Result<()>;
 
-    /// Asks a quorum to confirm that this master still leads. The loop receives the confirmation as a
-    /// `LogNotification::Confirmed` with `token`. Returns false if this master is the only voter and needs no
-    /// confirmation.
+    /// Asks a quorum to confirm that this master still leads. The loop receives the confirmation as
+    /// a `LogNotification::Confirmed` with `token`. Returns false if this master is the only voter
+    /// and needs no confirmation.
     fn confirm(&self, token: u64) -> anyhow::Result<bool>;
 
     /// Returns the refusal for requests if the disk is too full to accept new state.
@@ -136,9 +140,9 @@ pub(crate) trait Log {
 /// An entry that was appended and is not committed yet.
 #[derive(Debug)]
 struct InFlight {
-    /// The core numbers its commands with consecutive positions. This entry and the earlier entries contain all
-    /// commands up to this position. Once the entry is committed, the messages that wait for this position or an
-    /// earlier position are sent.
+    /// The core numbers its commands with consecutive positions. This entry and the earlier entries
+    /// contain all commands up to this position. Once the entry is committed, the messages that
+    /// wait for this position or an earlier position are sent.
     last_position: Position,
     bytes: usize,
     since: Instant,
@@ -163,7 +167,8 @@ pub(crate) struct Leader<L> {
     links: HashMap<LinkId, queue::Sender<MasterToAgent>>,
     requests: HashMap<RequestId, Box<dyn Responder>>,
     outbox: Outbox<Outgoing>,
-    /// Framework streams and agent links whose first message (SUBSCRIBED or `Registered`) has been sent.
+    /// Framework streams and agent links whose first message (SUBSCRIBED or `Registered`) has been
+    /// sent.
     first_message_sent: HashSet<Destination>,
     /// Uncommitted entries, oldest first.
     in_flight: VecDeque<InFlight>,
@@ -171,9 +176,11 @@ pub(crate) struct Leader<L> {
     /// Commands that are not appended to the log yet.
     unappended: Entries,
     persisted: Position,
-    /// Positions of commands that were too large for the log. Messages that depend on them are not sent.
+    /// Positions of commands that were too large for the log. Messages that depend on them are not
+    /// sent.
     unlogged: BTreeSet<Position>,
-    /// Time at which the commands in `unappended` must be appended to the log; `None` if no command is waiting.
+    /// Time at which the commands in `unappended` must be appended to the log; `None` if no command
+    /// is waiting.
     append_due: Option<Instant>,
     /// True if the core was told that the disk is full.
     disk_full: bool,
@@ -185,8 +192,9 @@ pub(crate) struct Leader<L> {
 }
 
 impl<L: Log> Leader<L> {
-    /// Creates the leader loop, and copies the state that was recovered from the registry to `view`, which serves
-    /// reads. Call this before serving the API, or reads would show no weights, quotas or maintenance schedule.
+    /// Creates the leader loop, and copies the state that was recovered from the registry to
+    /// `view`, which serves reads. Call this before serving the API, or reads would show no
+    /// weights, quotas or maintenance schedule.
     ///
     /// # Errors
     /// See [`Leader::run`].
@@ -240,7 +248,8 @@ impl<L: Log> Leader<L> {
         self
     }
 
-    /// Runs until the last handle is dropped, `stop` is set, or the leadership is lost, which closes `notifications`.
+    /// Runs until the last handle is dropped, `stop` is set, or the leadership is lost, which
+    /// closes `notifications`.
     ///
     /// # Errors
     /// The log rejected an entry, or the core halted. The master must stop leading.
@@ -251,8 +260,8 @@ impl<L: Log> Leader<L> {
         stop: watch::Receiver<bool>,
     ) -> anyhow::Result<()> {
         let outcome = self.event_loop(notifications, heartbeat, stop).await;
-        // Drop the core in the background: that is slow for a large cluster, and connections should close at
-        // once.
+        // Drop the core in the background: that is slow for a large cluster, and connections should
+        // close at once.
         let Self { core, frameworks, .. } = self;
         tokio::task::spawn_blocking(|| drop((frameworks, core)));
         outcome
@@ -271,7 +280,8 @@ impl<L: Log> Leader<L> {
             let detector_due = self.detection.due_ns().map(|due| self.clock.instant(due));
             let core_due = self.core.poll_timeout().map(|due| self.clock.instant(due));
             // The arms are polled in order of priority:
-            // 1. The watchdog's heartbeat and the detector's timer, which are rarely due and so cannot starve the other arms.
+            // 1. The watchdog's heartbeat and the detector's timer, which are rarely due and so
+            //    cannot starve the other arms.
             // 2. Notifications from the log, because a commit lets waiting messages be sent.
             // 3. Inputs.
             // 4. Timers, which may be late without harm.
@@ -383,8 +393,9 @@ impl<L: Log> Leader<L> {
         mezzo_fault_points::hit!("master.input.handled");
     }
 
-    /// Takes the effects of the last input from the core, and counts the messages to agents against the sender of that
-    /// input. Messages to executors do not count, because they are dropped instead.
+    /// Takes the effects of the last input from the core, and counts the messages to agents against
+    /// the sender of that input. Messages to executors do not count, because they are dropped
+    /// instead.
     fn collect_effects(&mut self) {
         while let Some(effect) = self.poll_core() {
             let unsent = match &effect {
@@ -440,7 +451,8 @@ impl<L: Log> Leader<L> {
         }
     }
 
-    /// Carries out all pending effects of the core, including any further effects that they trigger.
+    /// Carries out all pending effects of the core, including any further effects that they
+    /// trigger.
     fn apply_effects(&mut self) -> anyhow::Result<()> {
         let mut urgent = false;
         while let Some((effect, unsent)) = self.next_effect() {
@@ -503,13 +515,14 @@ impl<L: Log> Leader<L> {
         Ok(())
     }
 
-    /// Returns whether another entry may be appended to the log, given the limits on the number and size of uncommitted
-    /// entries.
+    /// Returns whether another entry may be appended to the log, given the limits on the number and
+    /// size of uncommitted entries.
     fn may_append(&self) -> bool {
         self.in_flight.len() < IN_FLIGHT_MAX && self.in_flight_bytes < IN_FLIGHT_BYTES_MAX
     }
 
-    /// Appends the waiting commands to the log, until the number or size of uncommitted entries reaches its limit.
+    /// Appends the waiting commands to the log, until the number or size of uncommitted entries
+    /// reaches its limit.
     fn append(&mut self) -> anyhow::Result<()> {
         while self.may_append() {
             let Some((entry, last_position, bytes)) = self.unappended.next() else {
@@ -525,8 +538,9 @@ impl<L: Log> Leader<L> {
         Ok(())
     }
 
-    /// Records that the latest command is too large for the log. This indicates a missing size check in the core. The
-    /// request that caused the command fails, but this master stays the leader.
+    /// Records that the latest command is too large for the log. This indicates a missing size
+    /// check in the core. The request that caused the command fails, but this master stays the
+    /// leader.
     fn note_unlogged(&mut self, too_large: &TooLarge) {
         tracing::error!(
             position = self.persisted.0,
@@ -538,9 +552,10 @@ impl<L: Log> Leader<L> {
         }
     }
 
-    /// Handles an outgoing message that depends on a command which was too large for the log. If the message answers a
-    /// request, sends an error instead. If it is for a framework's stream or an agent's link, closes that connection,
-    /// so that the peer reconnects and continues from the state in the log.
+    /// Handles an outgoing message that depends on a command which was too large for the log. If
+    /// the message answers a request, sends an error instead. If it is for a framework's stream or
+    /// an agent's link, closes that connection, so that the peer reconnects and continues from the
+    /// state in the log.
     fn refuse_unlogged(&mut self, to: Destination, outgoing: Outgoing) {
         const REASON: &str = "the request is too large to be written to the replicated log; \
                               split it into smaller requests";
@@ -562,8 +577,9 @@ impl<L: Log> Leader<L> {
         if !self.unlogged.is_empty() && self.unlogged.contains(&after) {
             return self.refuse_unlogged(to, outgoing);
         }
-        // Send heartbeats and pings at once, ahead of messages that wait for a commit. The exception is a connection
-        // whose first message (SUBSCRIBED or `Registered`) has not been sent yet, because that message must come first.
+        // Send heartbeats and pings at once, ahead of messages that wait for a commit. The
+        // exception is a connection whose first message (SUBSCRIBED or `Registered`) has not been
+        // sent yet, because that message must come first.
         if outgoing.is_heartbeat() && self.first_message_sent.contains(&to) {
             return self.deliver(to, outgoing);
         }
@@ -590,7 +606,8 @@ impl<L: Log> Leader<L> {
                 self.deliver_event(stream, event);
             }
             (Destination::Stream(stream), _) => {
-                // Dropping the sender closes the stream once the framework has read the queued events.
+                // Dropping the sender closes the stream once the framework has read the queued
+                // events.
                 self.streams.remove(&stream);
             }
             (
@@ -599,8 +616,8 @@ impl<L: Log> Leader<L> {
             ) => {
                 mezzo_fault_points::hit!("master.agent.sending");
                 let Some(messages) = self.links.get(&link) else { return };
-                // Drop messages for executors when the queue is long. Otherwise a framework could overflow the
-                // queue, which would close the link and lose the queued launches.
+                // Drop messages for executors when the queue is long. Otherwise a framework could
+                // overflow the queue, which would close the link and lose the queued launches.
                 if is_for_executor(&message) && messages.has_reached(EXECUTOR_MESSAGE_QUEUE) {
                     let _span = self.spans.enter_link(link);
                     tracing::debug!(

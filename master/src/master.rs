@@ -129,9 +129,10 @@ pub enum MasterError {
     Restart(#[source] WriteError),
 }
 
-/// Runs a master until `shutdown` resolves. `heartbeat` creates the sender of systemd watchdog pings; it is called each
-/// time the master starts to follow or to lead. `ready` is called once with the listening address. A single master
-/// calls it after becoming the leader, and a master with peers calls it as soon as it serves requests.
+/// Runs a master until `shutdown` resolves. `heartbeat` creates the sender of systemd watchdog
+/// pings; it is called each time the master starts to follow or to lead. `ready` is called once
+/// with the listening address. A single master calls it after becoming the leader, and a master
+/// with peers calls it as soon as it serves requests.
 ///
 /// # Errors
 /// See [`MasterError`].
@@ -141,7 +142,8 @@ pub fn run(
     ready: Box<dyn FnOnce(SocketAddr) + Send>,
     shutdown: BoxFuture<'static, ()>,
 ) -> BoxFuture<'static, Result<(), MasterError>> {
-    // The boxes make rustc compile this daemon once, in its own crate (docs/decisions/0002-two-profiles.md).
+    // The boxes make rustc compile this daemon once, in its own crate
+    // (docs/decisions/0002-two-profiles.md).
     Box::pin(start_and_serve(flags, heartbeat, ready, shutdown))
 }
 
@@ -173,16 +175,16 @@ async fn start_and_serve(
     let policy_socket = flags.allocation.allocation_policy.as_ref();
     let policy_plugin = policy_socket.map(|socket| PolicyPlugin::new(socket, &plugins));
     if let Some(AclsFlag::Authorizer(socket)) = &flags.access.acls {
-        // Wait for the authorizer's first ACLs before listening. Frameworks retry a failed connection, but would give
-        // up if they were denied.
+        // Wait for the authorizer's first ACLs before listening. Frameworks retry a failed
+        // connection, but would give up if they were denied.
         tracing::info!(
             socket = %socket.display(),
             "waiting for the authorizer plugin to send its ACLs before the master starts \
              listening"
         );
         let mut first_acls = acls.clone();
-        // `shutdown` is awaited again later, and a completed future must not be polled again. That is safe, because
-        // this function returns if `shutdown` completes here.
+        // `shutdown` is awaited again later, and a completed future must not be polled again. That
+        // is safe, because this function returns if `shutdown` completes here.
         tokio::select! {
             () = first_acls.changed() => {}
             () = &mut shutdown => return Ok(()),
@@ -200,8 +202,8 @@ async fn start_and_serve(
     let clock = Clock::start();
     let start_time = clock.now().unix_secs_f64();
 
-    // Agents would trust a second cluster with the same CA. Check before the store is created, because a restore needs
-    // an empty directory.
+    // Agents would trust a second cluster with the same CA. Check before the store is created,
+    // because a restore needs an empty directory.
     let enrolled = Directory::of(&flags.identity);
     let needs_registry =
         flags.join.is_empty() && enrolled.as_ref().is_some_and(|own| !own.is_new_cluster());
@@ -214,7 +216,8 @@ async fn start_and_serve(
     let store = RegistryStore::open_up_to(&flags.work_dir, flags.format());
     let store = store.map_err(registry_error)?;
     let disk_store = store.store().clone();
-    // Bind the port first, so that this master never stores or announces an address on which it cannot listen.
+    // Bind the port first, so that this master never stores or announces an address on which it
+    // cannot listen.
     let address = SocketAddr::new(flags.ip, flags.port);
     let listen_error = |source| MasterError::Listen { address, source };
     let listener = TcpListener::bind(address).await.map_err(listen_error)?;
@@ -289,8 +292,8 @@ async fn start_and_serve(
         acceptor,
         page_rules,
     );
-    // At shutdown, open connections are dropped, not drained. Frameworks and agents reconnect to the next
-    // leader.
+    // At shutdown, open connections are dropped, not drained. Frameworks and agents reconnect to
+    // the next leader.
     let _serving = AbortOnDrop(tokio::spawn(async move { match serving.await {} }));
 
     let cluster_id = &standby.cluster_state().counters.cluster_id;
@@ -336,8 +339,8 @@ async fn start_and_serve(
         tokio::select! {
             outcome = &mut terms => outcome,
             () = &mut shutdown => {
-                // Stop the leader loop. That closes all streams, so frameworks and agents notice the shutdown
-                // immediately.
+                // Stop the leader loop. That closes all streams, so frameworks and agents notice
+                // the shutdown immediately.
                 stop.send_replace(true);
                 terms.await
             }
@@ -374,8 +377,8 @@ fn zookeeper_url(flags: &Flags, is_encrypted: bool) -> Result<Option<ZooKeeperUr
         warn_unless_private(&path);
     }
     if url.user().is_none() && !is_encrypted {
-        // `--insecure` does not waive the ZooKeeper password. Every master that has remote peers and no TLS needs that
-        // flag anyway, so the check would never apply to those masters.
+        // `--insecure` does not waive the ZooKeeper password. Every master that has remote peers
+        // and no TLS needs that flag anyway, so the check would never apply to those masters.
         if flags.access.can_authenticate() {
             return Err(MasterError::NoZooKeeperPassword);
         }
@@ -449,8 +452,9 @@ async fn run_terms(
     }
 }
 
-/// Rebuilds the hot standby (a follower's in-memory copy of the state) from the store, after this master has lost the
-/// leadership. While the master led, it had no standby and applied committed entries only to the store.
+/// Rebuilds the hot standby (a follower's in-memory copy of the state) from the store, after this
+/// master has lost the leadership. While the master led, it had no standby and applied committed
+/// entries only to the store.
 async fn reload_standby(shared: &SharedState, replica: &Replica) -> Result<Standby, MasterError> {
     let (store, flags, clock) = (replica.store().clone(), shared.flags.clone(), shared.clock);
     let load_standby = move || {
@@ -466,7 +470,8 @@ async fn reload_standby(shared: &SharedState, replica: &Replica) -> Result<Stand
     }
 }
 
-/// Runs this master as a follower until it is elected. Returns the term in which it leads, or `None` at shutdown.
+/// Runs this master as a follower until it is elected. Returns the term in which it leads, or
+/// `None` at shutdown.
 async fn follow(
     shared: &SharedState,
     replica: &mut Replica,
@@ -484,8 +489,8 @@ async fn follow(
     let rosters = OptionFuture::from(shared.upkeep.as_ref().map(Upkeep::follow));
     tokio::pin!(following, rosters);
     loop {
-        // Cancel-safe: `following` is pinned outside the loop, so it keeps its progress when another arm completes
-        // first. The other arms lose nothing when they are cancelled.
+        // Cancel-safe: `following` is pinned outside the loop, so it keeps its progress when
+        // another arm completes first. The other arms lose nothing when they are cancelled.
         tokio::select! {
             biased;
             () = heartbeat.due() => {}

@@ -1,5 +1,5 @@
-//! Metrics of the master, under the names in Mesos' `docs/operations/monitoring.md`. Values are counted as events happen
-//! or read on request; the cost does not depend on the cluster's size.
+//! Metrics of the master, under the names in Mesos' `docs/operations/monitoring.md`. Values are
+//! counted as events happen or read on request; the cost does not depend on the cluster's size.
 //!
 //! | module | metrics |
 //! |---|---|
@@ -32,8 +32,8 @@ pub(crate) use registrar::{Meters, register_log, register_registry};
 
 use crate::leader::handle::Queues;
 
-/// Maximum number of principals for which per-principal metrics are reported. Without authentication, each framework
-/// can claim a new principal.
+/// Maximum number of principals for which per-principal metrics are reported. Without
+/// authentication, each framework can claim a new principal.
 const PRINCIPALS_MAX: usize = 4096;
 
 /// Non-terminal task states, reported as gauges.
@@ -79,7 +79,8 @@ pub(crate) fn register_follower(metrics: &Metrics, clock: Clock) {
     });
 }
 
-/// Registers the store's metrics: sync latency, buffered writes, and whether the disk is full or slow.
+/// Registers the store's metrics: sync latency, buffered writes, and whether the disk is full or
+/// slow.
 pub(crate) fn register_store(metrics: &Metrics, store: &Store, sync_timer: &Timer) {
     metrics.register_timer("master/store_sync_ms", sync_timer);
     let store = store.clone();
@@ -100,8 +101,9 @@ pub(crate) fn register_queues(metrics: &Metrics, queues: Queues) {
     metrics.source(move |readings| {
         readings.gauge("master/event_queue_messages", queues.agents() as f64);
         readings.gauge("master/event_queue_http_requests", queues.calls() as f64);
-        // The allocator's queue length is always 0, because the leader loop calls the allocator directly. Mesos reports
-        // this gauge under both names; the shorter name is for old dashboards.
+        // The allocator's queue length is always 0, because the leader loop calls the allocator
+        // directly. Mesos reports this gauge under both names; the shorter name is for old
+        // dashboards.
         readings.gauge("allocator/mesos/event_queue_dispatches", 0.0);
         readings.gauge("allocator/event_queue_dispatches", 0.0);
     });
@@ -176,8 +178,8 @@ fn read_statistics(statistics: &Statistics, clock: Clock, readings: &mut Reading
     }
 }
 
-/// Reports received and processed calls per principal. The difference is the number of calls that a rate limit has
-/// queued or dropped (`docs/framework-rate-limiting.md` of Mesos).
+/// Reports received and processed calls per principal. The difference is the number of calls that a
+/// rate limit has queued or dropped (`docs/framework-rate-limiting.md` of Mesos).
 fn read_messages(statistics: &Statistics, readings: &mut Readings) {
     for (principal, counts) in message_counts(statistics) {
         let name = |metric: &str| format!("frameworks/{principal}/{metric}");
@@ -195,7 +197,8 @@ fn read_message_families(statistics: &Statistics, families: &mut Families) {
     }
 }
 
-/// Returns the call counters of each principal, or nothing if there are more than [`PRINCIPALS_MAX`] principals.
+/// Returns the call counters of each principal, or nothing if there are more than
+/// [`PRINCIPALS_MAX`] principals.
 fn message_counts(statistics: &Statistics) -> impl Iterator<Item = (&String, &MessageCounts)> {
     let by_principal = &statistics.messages;
     let reported_count = if by_principal.len() > PRINCIPALS_MAX { 0 } else { by_principal.len() };

@@ -39,7 +39,8 @@ fn interpret(connected: io::Result<()>) -> Verdict {
             | ErrorKind::PermissionDenied
             | ErrorKind::TimedOut,
         ) => Verdict::Dead,
-        // Other errors, such as a lack of file descriptors or ports, say nothing about the other machine.
+        // Other errors, such as a lack of file descriptors or ports, say nothing about the other
+        // machine.
         Err(_) => Verdict::Unknown,
     }
 }

@@ -19,7 +19,8 @@ use crate::leader::handle::Handle;
 use crate::server::{Role, elected};
 use crate::view::View;
 
-/// Maximum number of leaders that a follower tries for one request: a lost leader and its successor.
+/// Maximum number of leaders that a follower tries for one request: a lost leader and its
+/// successor.
 const LEADERS_MAX: usize = 2;
 
 /// The relay's access to one term of the leader.
@@ -56,8 +57,8 @@ impl Cluster for LeaderState {
     }
 }
 
-/// Adds the middleware that resolves sessions on the leader, and forwards the page's requests on a follower. It must
-/// run before the authentication.
+/// Adds the middleware that resolves sessions on the leader, and forwards the page's requests on a
+/// follower. It must run before the authentication.
 pub(crate) fn add_middleware(
     router: Router,
     role: watch::Receiver<Role>,
@@ -82,7 +83,8 @@ async fn admit(
     mut request: Request,
     next: Next,
 ) -> Result<Response, RelayError> {
-    // The leader sees only the follower's certificate, so this master's authentication must refuse a revoked key.
+    // The leader sees only the follower's certificate, so this master's authentication must refuse
+    // a revoked key.
     if request.extensions().get::<Arc<Lockout>>().is_some_and(|lockout| lockout.is_revoked()) {
         return Ok(next.run(request).await);
     }
@@ -90,7 +92,8 @@ async fn admit(
     for _ in 0..LEADERS_MAX {
         let leader = match elected(&mut role).await {
             Role::Leading(_, relay, _) => return Ok(relay.admit(request, next).await),
-            // Forward a request only once: during an election, two masters may each take the other for the leader.
+            // Forward a request only once: during an election, two masters may each take the other
+            // for the leader.
             Role::Following { leader } => {
                 leader.filter(|_| !is_forwarded).ok_or(RelayError::NoLeader)?
             }

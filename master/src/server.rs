@@ -1,5 +1,5 @@
-//! Dispatches requests by raft role. The leader serves everything; a follower serves its own status and stale
-//! reads, and redirects the rest.
+//! Dispatches requests by raft role. The leader serves everything; a follower serves its own status
+//! and stale reads, and redirects the rest.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,8 +28,8 @@ use tower::ServiceExt as _;
 use crate::api::next_leader::NextLeader;
 use crate::api::{self, Readers};
 
-/// Maximum time for which a request is held while no leader is known. It is much longer than an election takes, and
-/// shorter than client timeouts.
+/// Maximum time for which a request is held while no leader is known. It is much longer than an
+/// election takes, and shorter than client timeouts.
 const ELECTION_WAIT: Duration = Duration::from_secs(1);
 
 /// Current raft role of this master.
@@ -49,7 +49,8 @@ pub(crate) struct Dispatcher {
     role: watch::Receiver<Role>,
     metrics: Arc<Metrics>,
     store: Store,
-    /// The follower's copy of the cluster state, which serves stale reads (`?stale`) while this master does not lead.
+    /// The follower's copy of the cluster state, which serves stale reads (`?stale`) while this
+    /// master does not lead.
     standby_readers: watch::Receiver<Readers>,
 }
 
@@ -63,13 +64,14 @@ impl Dispatcher {
         Self { role, metrics, store, standby_readers }
     }
 
-    /// Builds the router. Raft requests and polls for the next leader do not depend on the role. All other requests go
-    /// to this dispatcher.
+    /// Builds the router. Raft requests and polls for the next leader do not depend on the role.
+    /// All other requests go to this dispatcher.
     pub(crate) fn router(self, inbox: Inbox, next_leader: NextLeader) -> Router {
         let raft_routes = tonic::service::Routes::new(service(inbox)).prepare().into_axum_router();
-        // Exempt the connections that carry raft requests from the server's limit on busy connections. Otherwise heavy
-        // client traffic could delay raft messages until the leader steps down. Other clients cannot abuse the
-        // exemption, because only masters pass the access checks of the raft service.
+        // Exempt the connections that carry raft requests from the server's limit on busy
+        // connections. Otherwise heavy client traffic could delay raft messages until the leader
+        // steps down. Other clients cannot abuse the exemption, because only masters pass the
+        // access checks of the raft service.
         let raft_routes = raft_routes.layer(map_request(async |request: Request| {
             Priority::raise(request.extensions());
             request
@@ -126,7 +128,8 @@ fn redirect_to_leader(request: &Request, leader: Option<&str>) -> Response {
     let Some(leader) = leader else {
         return (StatusCode::SERVICE_UNAVAILABLE, "No leader elected\n").into_response();
     };
-    // The `Location` header has no scheme (`//host:port/path`), as in Mesos, whose clients expect that form.
+    // The `Location` header has no scheme (`//host:port/path`), as in Mesos, whose clients expect
+    // that form.
     let path = match request.uri().path_and_query() {
         Some(path) if !api::idle::is_redirect(path.path()) => path.as_str(),
         _ => "",

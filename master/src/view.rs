@@ -1,7 +1,8 @@
 //! The view: a copy of the cluster state that serves reads, updated from the core's effects.
 //!
-//! The leader loop calls [`View::apply`], whose cost does not depend on the state's size or on readers. A
-//! reader builds its response from a cheap [`Snapshot`]. Encoded data is cached until it changes.
+//! The leader loop calls [`View::apply`], whose cost does not depend on the state's size or on
+//! readers. A reader builds its response from a cheap [`Snapshot`]. Encoded data is cached until it
+//! changes.
 //!
 //! | module | purpose |
 //! |---|---|
@@ -126,8 +127,8 @@ impl View {
         self.state.lock().roles.sums.totals.clone()
     }
 
-    /// Returns metric values for current and completed frameworks; empty if there are more than `limit` current
-    /// frameworks.
+    /// Returns metric values for current and completed frameworks; empty if there are more than
+    /// `limit` current frameworks.
     pub(crate) fn framework_figures(&self, limit: usize) -> Vec<FrameworkFigures> {
         let (frameworks, completed) = {
             let state = self.state.lock();
@@ -139,9 +140,9 @@ impl View {
         frameworks.iter().chain(&completed).map(|framework| framework.figures()).collect()
     }
 
-    /// Returns metric values for roles with frameworks, resources or a quota. The result is empty if there are
-    /// more than `limit` roles, or if the names of all roles and their ancestors total more than
-    /// `limit * ROLE_BYTES_MAX` bytes.
+    /// Returns metric values for roles with frameworks, resources or a quota. The result is empty
+    /// if there are more than `limit` roles, or if the names of all roles and their ancestors total
+    /// more than `limit * ROLE_BYTES_MAX` bytes.
     pub(crate) fn role_figures(&self, limit: usize) -> Vec<RoleFigures> {
         let (roles, quotas) = {
             let state = self.state.lock();
@@ -170,7 +171,8 @@ impl View {
         self.broadcaster.count()
     }
 
-    /// Returns a framework, and its current task with this id, or else the task with this id that started last.
+    /// Returns a framework, and its current task with this id, or else the task with this id that
+    /// started last.
     fn latest_run(&self, framework: &str, id: &str) -> Option<(Arc<FrameworkEntry>, TaskEntry)> {
         let (framework, current) = {
             let state = self.state.lock();

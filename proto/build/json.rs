@@ -4,21 +4,23 @@ use std::fmt::Write;
 
 use crate::schema::{Cardinality, Field, Kind, Message, Schema};
 
-/// Highest field number of Mesos' own fields. Fields with higher numbers are Mezzo extensions. They are written in
-/// protobuf, where Mesos clients skip them, but not in JSON, where strict clients reject unknown fields.
+/// Highest field number of Mesos' own fields. Fields with higher numbers are Mezzo extensions. They
+/// are written in protobuf, where Mesos clients skip them, but not in JSON, where strict clients
+/// reject unknown fields.
 const MESOS_FIELDS_MAX: i32 = 10_000;
 
-/// Messages whose extensions are written to JSON too. These are the payloads of Mezzo's own calls and events, which
-/// Mesos clients never receive.
+/// Messages whose extensions are written to JSON too. These are the payloads of Mezzo's own calls
+/// and events, which Mesos clients never receive.
 const WITH_EXTENSIONS: [&str; 2] = ["mezzo.v1.scheduler.Call", "mezzo.v1.scheduler.Event"];
 
-/// Messages whose `type` is omitted from JSON if its value is an extension. Mesos clients receive these messages from
-/// the operator API, and strict clients reject unknown names.
+/// Messages whose `type` is omitted from JSON if its value is an extension. Mesos clients receive
+/// these messages from the operator API, and strict clients reject unknown names.
 const WITH_HIDDEN_TYPES: [&str; 2] =
     ["mezzo.v1.FrameworkInfo.Capability", "mezzo.v1.Offer.Operation"];
 
-/// Messages whose lists are written to JSON even if they are empty. This matches the Mesos agent, which has handwritten
-/// JSON code for these three messages, and omits empty lists in all other messages.
+/// Messages whose lists are written to JSON even if they are empty. This matches the Mesos agent,
+/// which has handwritten JSON code for these three messages, and omits empty lists in all other
+/// messages.
 const WITH_EMPTY_LISTS: [&str; 3] = [
     "mezzo.v1.agent.Response.GetTasks",
     "mezzo.v1.agent.Response.GetExecutors",
@@ -108,7 +110,8 @@ fn write_field(out: &mut String, schema: &Schema, field: &Field) {
         );
         return;
     }
-    // A field with an explicit default in the `.proto` file is written even when unset, as Mesos does.
+    // A field with an explicit default in the `.proto` file is written even when unset, as Mesos
+    // does.
     let is_always_written =
         field.has_default && !field.deprecated && field.label == Cardinality::Optional;
     let _ = match (field.label, &enum_path) {

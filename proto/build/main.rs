@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 
 use prost::Message;
 
-/// Fields to store in a `Box`, as `Message.field` or `Message.oneof.field`. They are large and rarely set. Boxing keeps
-/// the enclosing struct small. That saves time, because each Rust move copies the struct, and a message is moved about
-/// six times while it is handled.
+/// Fields to store in a `Box`, as `Message.field` or `Message.oneof.field`. They are large and
+/// rarely set. Boxing keeps the enclosing struct small. That saves time, because each Rust move
+/// copies the struct, and a message is moved about six times while it is handled.
 const BOXED: &[&str] = &[
     "mezzo.v1.TaskInfo.lifecycle",
     "mezzo.v1.Resource.disk",
@@ -49,8 +49,8 @@ const REDACTED: [&str; 5] = [
 ];
 
 fn main() -> anyhow::Result<()> {
-    // Read the variable at run time. `env!` would fix the path at compile time, so a build script cached from another
-    // checkout would compile that checkout's files.
+    // Read the variable at run time. `env!` would fix the path at compile time, so a build script
+    // cached from another checkout would compile that checkout's files.
     let root = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR")?);
     let root = root.as_path();
     let out = PathBuf::from(std::env::var("OUT_DIR")?);

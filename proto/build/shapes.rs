@@ -36,7 +36,8 @@ pub fn generate(schema: &Schema) -> String {
                 Kind::Scalar | Kind::Enum(_) if field.label == Cardinality::Repeated => {
                     "Inner::Numbers".to_owned()
                 }
-                // Check the value of a required enum field: as in Mesos, an unknown value counts as a missing field.
+                // Check the value of a required enum field: as in Mesos, an unknown value counts as
+                // a missing field.
                 Kind::Enum(name) if required => {
                     format!("Inner::Enum({}::is_valid)", schema.enums[name].rust_path)
                 }
@@ -45,8 +46,8 @@ pub fn generate(schema: &Schema) -> String {
                 _ => "Inner::Opaque".to_owned(),
             };
             let element_bytes = element_bytes_expr(schema, message, field);
-            // List only the fields that a scan must look at: fields that are required, use heap memory, or have
-            // content to validate or measure.
+            // List only the fields that a scan must look at: fields that are required, use heap
+            // memory, or have content to validate or measure.
             if required || element_bytes != "0" || inner != "Inner::Opaque" {
                 let _ = writeln!(
                     out,
@@ -60,25 +61,27 @@ pub fn generate(schema: &Schema) -> String {
     out
 }
 
-/// Returns a Rust expression for the heap bytes that one decoded value of the field needs in addition to its encoded
-/// bytes.
+/// Returns a Rust expression for the heap bytes that one decoded value of the field needs in
+/// addition to its encoded bytes.
 fn element_bytes_expr(schema: &Schema, message: &Message, field: &Field) -> String {
     let size = |name: &String| match schema.messages.get(name) {
         Some(message) => format!("std::mem::size_of::<{}>()", message.rust_path),
-        // A type that is not in the schema is one of Google's well-known types, such as `Duration`. Those hold only a
-        // few numbers, so 64 bytes are enough.
+        // A type that is not in the schema is one of Google's well-known types, such as `Duration`.
+        // Those hold only a few numbers, so 64 bytes are enough.
         None => "64".to_owned(),
     };
     match (field.label, &field.kind) {
         (Cardinality::Repeated, Kind::Message(name)) => size(name),
-        // A map is a `BTreeMap`, whose nodes may be half empty, so count twice the size of each value.
+        // A map is a `BTreeMap`, whose nodes may be half empty, so count twice the size of each
+        // value.
         (Cardinality::Map, Kind::Message(name)) => format!("2 * {} + 64", size(name)),
         (Cardinality::Map, _) => "128".to_owned(),
         (Cardinality::Repeated, Kind::String | Kind::Bytes) => {
             "std::mem::size_of::<bytes::Bytes>()".to_owned()
         }
         (Cardinality::Repeated, Kind::Scalar | Kind::Enum(_)) => "8".to_owned(),
-        // A boxed field is on the heap. prost also boxes a field whose type is the enclosing message itself.
+        // A boxed field is on the heap. prost also boxes a field whose type is the enclosing
+        // message itself.
         (_, Kind::Message(name)) if field.boxed || *name == message.name => size(name),
         _ => "0".to_owned(),
     }

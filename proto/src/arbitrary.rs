@@ -18,18 +18,20 @@ const MESOS_FIELDS_MAX: i32 = 10_000;
 /// Options for generating a message.
 #[derive(Clone, Copy)]
 pub struct Options {
-    /// Sets every field that has an explicit default. JSON writes such defaults for unset fields, so only a message
-    /// with all of them set survives a JSON round trip unchanged.
+    /// Sets every field that has an explicit default. JSON writes such defaults for unset fields,
+    /// so only a message with all of them set survives a JSON round trip unchanged.
     pub set_defaulted: bool,
-    /// If true, the generator also sets the fields that Mezzo added to Mesos' messages. JSON output omits those fields.
+    /// If true, the generator also sets the fields that Mezzo added to Mesos' messages. JSON output
+    /// omits those fields.
     pub extension_fields: bool,
-    /// If `Some(n)`, the generator omits the nth required field that it reaches (counted from 0), which makes the
-    /// message invalid.
+    /// If `Some(n)`, the generator omits the nth required field that it reaches (counted from 0),
+    /// which makes the message invalid.
     pub drop_required: Option<usize>,
 }
 
-/// A sequence of bytes from which the generator takes its random choices, one byte each. After the last byte, every
-/// choice is 0, the smallest. proptest can therefore shrink a message by shortening the sequence.
+/// A sequence of bytes from which the generator takes its random choices, one byte each. After the
+/// last byte, every choice is 0, the smallest. proptest can therefore shrink a message by
+/// shortening the sequence.
 pub struct Tape<'a>(&'a [u8]);
 
 impl<'a> Tape<'a> {
@@ -78,8 +80,8 @@ impl Descriptors {
         self.messages.insert(name, message.clone());
     }
 
-    /// Searches `json`, a message of type `name`, at all depths for a field that Mezzo added to Mesos' messages.
-    /// Returns the first such field.
+    /// Searches `json`, a message of type `name`, at all depths for a field that Mezzo added to
+    /// Mesos' messages. Returns the first such field.
     pub fn extension_field_in(&self, name: &str, json: &serde_json::Value) -> Option<String> {
         if let Some(items) = json.as_array() {
             return items.iter().find_map(|item| self.extension_field_in(name, item));
@@ -96,8 +98,9 @@ impl Descriptors {
         })
     }
 
-    /// Generates an encoded message of type `name`, such as `.mezzo.v1.TaskInfo`. If `options.drop_required` caused a
-    /// required field to be omitted, also returns the path of that field.
+    /// Generates an encoded message of type `name`, such as `.mezzo.v1.TaskInfo`. If
+    /// `options.drop_required` caused a required field to be omitted, also returns the path of that
+    /// field.
     pub fn generate(&self, name: &str, options: Options, tape: &[u8]) -> (Vec<u8>, Option<String>) {
         let mut generator =
             Generator { descriptors: self, options, tape: Tape::new(tape), dropped: None };
@@ -172,8 +175,8 @@ impl Generator<'_> {
         }
     }
 
-    /// Returns whether the generator may set this optional field. Fields of a message type are left unset from nesting
-    /// depth 8 on, so that recursive messages stay finite.
+    /// Returns whether the generator may set this optional field. Fields of a message type are left
+    /// unset from nesting depth 8 on, so that recursive messages stay finite.
     fn may_set(&self, field: &FieldDescriptorProto, depth: usize) -> bool {
         depth < 8 || field.r#type() != Type::Message
     }

@@ -19,9 +19,9 @@ fn default_buffer_settings() -> BufferSettings {
     BufferSettings::new(BUFFER_BYTES, BATCH_BYTES)
 }
 
-/// A message that gRPC can decode. The build script generates the implementations. Requests are checked for required
-/// fields and size. Responses are not checked, because a client trusts its server, and the server may be a newer
-/// release.
+/// A message that gRPC can decode. The build script generates the implementations. Requests are
+/// checked for required fields and size. Responses are not checked, because a client trusts its
+/// server, and the server may be a newer release.
 pub trait FromWire: Sized {
     /// Decodes a message from its protobuf encoding.
     ///
@@ -37,7 +37,8 @@ impl FromWire for Bytes {
     }
 }
 
-/// The codec of all generated gRPC clients and servers, and of the clients and servers that exchange raw [`Bytes`].
+/// The codec of all generated gRPC clients and servers, and of the clients and servers that
+/// exchange raw [`Bytes`].
 #[derive(Debug, Clone)]
 pub struct CheckedCodec<T, U>(PhantomData<(T, U)>);
 

@@ -97,7 +97,8 @@ pub mod v1 {
     reason = "generated code silences lints without saying why"
 )]
 pub mod plugin {
-    /// Version 1 of the plugin services: agent plugins, allocation policy, authorizer and secret resolver.
+    /// Version 1 of the plugin services: agent plugins, allocation policy, authorizer and secret
+    /// resolver.
     pub mod v1 {
         include!(concat!(env!("OUT_DIR"), "/mezzo.plugin.v1.rs"));
     }

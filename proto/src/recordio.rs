@@ -1,7 +1,8 @@
-//! RecordIO, the framing of Mesos' event streams. Each record is preceded by its length in decimal and a newline.
+//! RecordIO, the framing of Mesos' event streams. Each record is preceded by its length in decimal
+//! and a newline.
 //!
-//! This module does no I/O: a transport writes the output of [`encode`], and pushes the bytes that it reads into a
-//! [`Decoder`].
+//! This module does no I/O: a transport writes the output of [`encode`], and pushes the bytes that
+//! it reads into a [`Decoder`].
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -79,7 +80,8 @@ impl Decoder {
         }
     }
 
-    /// Returns the next complete record, or `None` if more bytes must be pushed first. A record may be empty.
+    /// Returns the next complete record, or `None` if more bytes must be pushed first. A record may
+    /// be empty.
     ///
     /// # Errors
     /// The length prefix is invalid or exceeds the limit. Every later call returns the same error.

@@ -24,15 +24,15 @@ mod tests;
 pub use duplicates::merge_duplicate_fields;
 pub use escapes::json_escape_bytes;
 
-/// Maximum memory of one decoded message, in bytes. An ordinary request (at most 64 MiB) can grow about tenfold when
-/// decoded. The limit mainly stops requests made of empty list elements, which grow far more: each takes two bytes on
-/// the wire, but a whole struct in memory.
+/// Maximum memory of one decoded message, in bytes. An ordinary request (at most 64 MiB) can grow
+/// about tenfold when decoded. The limit mainly stops requests made of empty list elements, which
+/// grow far more: each takes two bytes on the wire, but a whole struct in memory.
 ///
 /// Parsing a JSON message may take the same amount of memory again.
 pub const MAX_DECODED_BYTES: usize = 256 * 1024 * 1024;
 
-/// The scan counts the occurrences of each field in a message's `Shape`. For up to this many fields, the counters are
-/// on the stack; more fields need a heap allocation.
+/// The scan counts the occurrences of each field in a message's `Shape`. For up to this many
+/// fields, the counters are on the stack; more fields need a heap allocation.
 const STACK_FIELDS_MAX: usize = 24;
 
 /// Maximum number of missing fields to report.
@@ -50,7 +50,8 @@ pub enum DecodeError {
         "the decoded message would take more than {limit} bytes of memory; split it into smaller requests"
     )]
     TooLarge { limit: usize },
-    /// Required fields are missing. `fields` holds their paths, such as `accept.offer_ids[2].value`.
+    /// Required fields are missing. `fields` holds their paths, such as
+    /// `accept.offer_ids[2].value`.
     #[error("Missing required fields: {}", .fields.join(", "))]
     Missing { fields: Vec<String> },
 }
@@ -61,7 +62,8 @@ impl From<prost::DecodeError> for DecodeError {
     }
 }
 
-/// A message type for which the build script has generated a `Shape`, the table that [`decode_checked`] uses.
+/// A message type for which the build script has generated a `Shape`, the table that
+/// [`decode_checked`] uses.
 pub trait Required: Message + Default {
     #[doc(hidden)]
     const SHAPE: &'static Shape;
@@ -95,16 +97,18 @@ pub fn memory_of<T: Required>(message: &T) -> usize {
     let bytes = message.encode_to_vec();
     let decoded = match decoded_size::<T>(&bytes) {
         Ok(memory) => memory,
-        // The message is already in memory, but its estimate can still exceed `MAX_DECODED_BYTES`: the estimate
-        // includes the encoded length, and `bytes` can be longer than the encoding that was received.
+        // The message is already in memory, but its estimate can still exceed `MAX_DECODED_BYTES`:
+        // the estimate includes the encoded length, and `bytes` can be longer than the encoding
+        // that was received.
         Err(DecodeError::TooLarge { limit }) => limit + bytes.len(),
         Err(_) => bytes.len(),
     };
     decoded + json_escape_bytes::<T>(&bytes)
 }
 
-/// The fields of a message type that `decode_checked` must examine before decoding: required fields, nested messages,
-/// and fields whose values use heap memory. Also lists the strings, for `json_escape_bytes`.
+/// The fields of a message type that `decode_checked` must examine before decoding: required
+/// fields, nested messages, and fields whose values use heap memory. Also lists the strings, for
+/// `json_escape_bytes`.
 #[doc(hidden)]
 pub struct Shape {
     pub(crate) fields: &'static [FieldShape],
@@ -125,8 +129,8 @@ enum Inner {
     Opaque,
     String,
     Enum(fn(i32) -> bool),
-    /// A repeated numeric field. For a packed list, the memory estimate assumes one number per encoded byte, which is
-    /// the most that the list can hold.
+    /// A repeated numeric field. For a packed list, the memory estimate assumes one number per
+    /// encoded byte, which is the most that the list can hold.
     Numbers,
     One(&'static Shape),
     Each(&'static Shape),
@@ -149,9 +153,9 @@ impl Traversal {
         Ok(())
     }
 
-    /// Scans a nested message. If its field occurred several times, `merged` is a copy that concatenates the
-    /// occurrences. That copy counts towards the memory limit, because every level of nesting can hold such a
-    /// copy at the same time.
+    /// Scans a nested message. If its field occurred several times, `merged` is a copy that
+    /// concatenates the occurrences. That copy counts towards the memory limit, because every level
+    /// of nesting can hold such a copy at the same time.
     fn nested_message(
         &mut self,
         merged: Cow<'_, [u8]>,
@@ -194,8 +198,8 @@ impl Traversal {
             };
             self.count(element.saturating_mul(elements))?;
             match (inner, wire) {
-                // If an enum field occurs several times, protobuf uses the last value. The field counts as present only
-                // if that value is a known variant.
+                // If an enum field occurs several times, protobuf uses the last value. The field
+                // counts as present only if that value is a known variant.
                 (Inner::Enum(is_valid), Wire::Varint(value)) => {
                     counts[i] = usize::from(is_valid(value as i32));
                     continue;
@@ -212,7 +216,8 @@ impl Traversal {
                 }
                 (Inner::MapOf(shape), Wire::Bytes(entry)) => {
                     let (key, value) = map_entry(entry)?;
-                    // A map entry without a value is valid, because prost omits a value that equals its default.
+                    // A map entry without a value is valid, because prost omits a value that equals
+                    // its default.
                     if let Some(value) = value {
                         self.nested_message(
                             value,
@@ -244,8 +249,8 @@ impl Traversal {
 /// The encoded value of a map entry, if the entry has a value.
 type EntryValue<'a> = Option<Cow<'a, [u8]>>;
 
-/// Returns the key and the value of an encoded map entry. The encoding may omit either. Repeated occurrences of the
-/// value are concatenated, because prost merges them.
+/// Returns the key and the value of an encoded map entry. The encoding may omit either. Repeated
+/// occurrences of the value are concatenated, because prost merges them.
 fn map_entry(entry: &[u8]) -> Result<(String, EntryValue<'_>), DecodeError> {
     let mut key = String::new();
     let mut value: EntryValue<'_> = None;

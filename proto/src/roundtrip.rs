@@ -18,8 +18,8 @@ fn check<T: Required + JsonMessage + PartialEq + std::fmt::Debug>(
     name: &str,
     tape: &[u8],
 ) {
-    // `FULL` sets every field that has a default value. Encoding then has no defaults to fill in, so a round trip must
-    // return an equal message.
+    // `FULL` sets every field that has a default value. Encoding then has no defaults to fill in,
+    // so a round trip must return an equal message.
     let (bytes, _) = descriptors.generate(name, FULL, tape);
     let message: T = decode_checked(&bytes).expect("valid bytes");
     let round_tripped: T =
@@ -31,15 +31,15 @@ fn check<T: Required + JsonMessage + PartialEq + std::fmt::Debug>(
     assert_eq!(message, round_tripped, "{name}: {}", String::from_utf8_lossy(&text));
     assert_eq!(message.encode_to_vec(), round_tripped.encode_to_vec());
 
-    // JSON output fills in the defaults of unset fields, so the first round trip may change the message. A second round
-    // trip must produce the same JSON.
+    // JSON output fills in the defaults of unset fields, so the first round trip may change the
+    // message. A second round trip must produce the same JSON.
     let (bytes, _) = descriptors.generate(name, SPARSE, tape);
     let message: T = decode_checked(&bytes).expect("valid bytes");
     let text = json::to_vec(&message);
     let round_tripped: T = json::from_slice(&text).expect("the encoded JSON should parse");
     assert_eq!(text, json::to_vec(&round_tripped), "{name}");
-    // The JSON must contain none of the fields that Mezzo adds to Mesos' messages, because strict Mesos clients reject
-    // unknown fields.
+    // The JSON must contain none of the fields that Mezzo adds to Mesos' messages, because strict
+    // Mesos clients reject unknown fields.
     let tree = serde_json::from_slice(&text).expect("the encoded JSON should parse");
     assert_eq!(descriptors.extension_field_in(name, &tree), None, "{tree}");
 }
@@ -93,8 +93,8 @@ fn own_fields_are_recognized_by_their_message() {
 }
 
 fn tape() -> impl Strategy<Value = Vec<u8>> {
-    // These random bytes drive the choices of the message generator. The byte 1 makes it set an optional field, so
-    // produce that byte often.
+    // These random bytes drive the choices of the message generator. The byte 1 makes it set an
+    // optional field, so produce that byte often.
     proptest::collection::vec(prop_oneof![2 => Just(1u8), 3 => any::<u8>()], 0..600)
 }
 

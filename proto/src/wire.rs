@@ -1,5 +1,5 @@
-//! Iterates over the raw fields of an encoded protobuf message. This shows details that decoding loses, such as whether
-//! a required field was present.
+//! Iterates over the raw fields of an encoded protobuf message. This shows details that decoding
+//! loses, such as whether a required field was present.
 
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 

@@ -1,4 +1,5 @@
-//! The access log. A separate thread writes it, so a slow or full disk costs lines, but delays no request.
+//! The access log. A separate thread writes it, so a slow or full disk costs lines, but delays no
+//! request.
 
 use std::io::{self, Write};
 use std::net::IpAddr;
@@ -17,7 +18,8 @@ use tokio::time::timeout;
 use crate::headers;
 use crate::limits::{LOG_FIELD_BYTES, LOG_FLUSH_TIMEOUT, LOG_LINES_MAX, LOG_PAUSE};
 
-/// A log with one line of JSON for each request or TCP connection that has ended. Clones share the log.
+/// A log with one line of JSON for each request or TCP connection that has ended. Clones share the
+/// log.
 #[derive(Clone, Debug)]
 pub struct AccessLog {
     queue: mpsc::Sender<Message>,

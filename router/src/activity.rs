@@ -1,4 +1,5 @@
-//! The list of routes with recent traffic. Reports read only this list, so an idle route causes no periodic work.
+//! The list of routes with recent traffic. Reports read only this list, so an idle route causes no
+//! periodic work.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -17,9 +18,11 @@ use crate::{RouteKey, Statistics};
 pub struct Activity {
     /// The route's host and path, or its port.
     pub route: RouteKey,
-    /// The increase of the counters since the previous [`Router::take_activity`](crate::Router::take_activity).
+    /// The increase of the counters since the previous
+    /// [`Router::take_activity`](crate::Router::take_activity).
     pub increase: Statistics,
-    /// Mean number of requests in progress during about a second, including held requests and WebSockets.
+    /// Mean number of requests in progress during about a second, including held requests and
+    /// WebSockets.
     pub concurrency: f64,
 }
 
@@ -79,7 +82,8 @@ impl ActiveRoutes {
         self.announced.notified().await;
     }
 
-    /// Returns the traffic of the listed routes, and drops the routes that were idle for a whole window.
+    /// Returns the traffic of the listed routes, and drops the routes that were idle for a whole
+    /// window.
     pub(crate) fn take(&self, now: Instant) -> Vec<Activity> {
         let mut activities = Vec::new();
         // Requests must not wait for the scan.

@@ -42,7 +42,8 @@ impl Admission {
 }
 
 impl Slot {
-    /// Assigns a client to the worker with the fewest connections. Returns `None` if the client has used up its share.
+    /// Assigns a client to the worker with the fewest connections. Returns `None` if the client has
+    /// used up its share.
     pub(crate) fn take(
         shared: &Arc<Shared>,
         permit: OwnedSemaphorePermit,

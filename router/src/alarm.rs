@@ -7,8 +7,8 @@ use futures::FutureExt;
 use tokio::task::unconstrained;
 use tokio::time::{Instant, Sleep, sleep_until};
 
-/// A later deadline takes effect only when the earlier deadline has passed. A busy connection thus registers a few timers
-/// per second instead of a few per request.
+/// A later deadline takes effect only when the earlier deadline has passed. A busy connection thus
+/// registers a few timers per second instead of a few per request.
 #[derive(Default)]
 pub(crate) struct Alarm(Option<Pin<Box<Sleep>>>);
 
@@ -20,7 +20,8 @@ impl Alarm {
             sleep.as_mut().reset(deadline);
         }
         loop {
-            // A flooding peer uses up the task's budget in every poll, which must not hide the deadline.
+            // A flooding peer uses up the task's budget in every poll, which must not hide the
+            // deadline.
             ready!(unconstrained(sleep.as_mut()).poll_unpin(context));
             if sleep.deadline() >= deadline {
                 return Poll::Ready(());

@@ -27,7 +27,8 @@ use crate::table::Entry;
 use crate::transfer::Transfer;
 use crate::upload::Upload;
 
-/// The attempts to get a response to one request. The rare steps are boxed, to keep each request's future small.
+/// The attempts to get a response to one request. The rare steps are boxed, to keep each request's
+/// future small.
 pub(crate) struct Attempts<'a> {
     route: &'a Entry,
     transfer: &'a Rc<Transfer>,
@@ -44,8 +45,8 @@ pub(crate) struct Attempts<'a> {
 enum Outcome {
     Answered(Answer),
     Failed,
-    /// The backend went silent. The attempt stays open, because an overloaded backend fails probes too, and may still
-    /// answer first.
+    /// The backend went silent. The attempt stays open, because an overloaded backend fails probes
+    /// too, and may still answer first.
     Stalled(Exchange),
 }
 
@@ -107,7 +108,8 @@ impl<'a> Attempts<'a> {
         first_answer(&mut stalled).await.ok_or(ProxyError::Backend)
     }
 
-    /// Sends the request once. Fails if no backend accepts a connection, or if the client has given up.
+    /// Sends the request once. Fails if no backend accepts a connection, or if the client has given
+    /// up.
     async fn attempt(&mut self) -> Result<Outcome, ProxyError> {
         let now = Instant::now();
         let lease = self.route.balancer.lease(&self.silent, now);
@@ -150,7 +152,8 @@ impl<'a> Attempts<'a> {
     }
 
     fn reuse(&self, lease: &Lease, now: Instant) -> Option<Box<Link>> {
-        // A pooled connection to a dead machine looks open, so a repetition insists on a new connection.
+        // A pooled connection to a dead machine looks open, so a repetition insists on a new
+        // connection.
         if self.remaining < ATTEMPTS_MAX || lease.rank >= Rank::Doubted {
             return None;
         }
@@ -181,7 +184,8 @@ impl<'a> Attempts<'a> {
         let connection = tokio::select! {
             biased;
             result = hold(transfer.client.shared(), self.route, transfer.active_at(), error) => result?,
-            // Clients that have left must not fill the queue, and they look like clients that only half-close.
+            // Clients that have left must not fill the queue, and they look like clients that only
+            // half-close.
             () = transfer.half_closed() => {
                 return Err(ProxyError::NotStarted("the client has closed its side of the connection"));
             }

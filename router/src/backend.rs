@@ -74,8 +74,9 @@ impl Backend {
         });
     }
 
-    /// Probes the backend while a response is overdue. Completes when the backend's machine does not answer. A refusal
-    /// does not count, because a server that shuts down closes its port before it finishes its requests.
+    /// Probes the backend while a response is overdue. Completes when the backend's machine does
+    /// not answer. A refusal does not count, because a server that shuts down closes its port
+    /// before it finishes its requests.
     pub(crate) async fn silence(self: &Arc<Self>) {
         let mut health = self.health.subscribe();
         let mut patience = RESPONSE_PATIENCE;
@@ -89,7 +90,8 @@ impl Backend {
     }
 }
 
-/// Probes a backend once. At the end of the interval, [`Backend::update`] starts the next monitor if necessary.
+/// Probes a backend once. At the end of the interval, [`Backend::update`] starts the next monitor
+/// if necessary.
 async fn monitor(backend: Weak<Backend>, mut health: watch::Receiver<Health>, probes: Arc<Probes>) {
     // The second arm also completes when the backend is gone.
     let permit = tokio::select! {

@@ -14,8 +14,8 @@ use crate::health::Rank;
 
 #[derive(Debug, Default)]
 pub(crate) struct Balancer {
-    /// The lock covers choosing a backend and counting the request. Once a backend is removed, its count therefore
-    /// includes every request that can still reach it.
+    /// The lock covers choosing a backend and counting the request. Once a backend is removed, its
+    /// count therefore includes every request that can still reach it.
     backends: RwLock<Vec<Arc<Backend>>>,
     turn: AtomicUsize,
 }

@@ -1,7 +1,8 @@
 //! Postpones small writes until the worker has run the tasks that are ready.
 //!
-//! Parsing many messages and then sending them all takes less CPU time than alternating between the two: the code stays
-//! in the CPU's caches, and a peer wakes once for several messages. No write waits for a timer or for further input.
+//! Parsing many messages and then sending them all takes less CPU time than alternating between the
+//! two: the code stays in the CPU's caches, and a peer wakes once for several messages. No write
+//! waits for a timer or for further input.
 
 use std::cell::RefCell;
 use std::rc::Rc;

@@ -15,7 +15,8 @@ use x509_parser::prelude::{ASN1Time, X509Certificate, parse_x509_certificate};
 
 use crate::route::normalize_host;
 
-/// A well-formed certificate chain with the matching key. Clients decide whether they trust its issuer.
+/// A well-formed certificate chain with the matching key. Clients decide whether they trust its
+/// issuer.
 #[derive(Clone)]
 pub struct Certificate {
     pub(crate) key: Arc<CertifiedKey>,
@@ -71,10 +72,12 @@ pub enum InvalidCertificate {
 }
 
 impl Certificate {
-    /// Reads a chain, which starts with the server's certificate, and a private key from one PEM text.
+    /// Reads a chain, which starts with the server's certificate, and a private key from one PEM
+    /// text.
     ///
     /// # Errors
-    /// A part is missing or malformed, the parts do not match, or no client would accept the certificate from a server.
+    /// A part is missing or malformed, the parts do not match, or no client would accept the
+    /// certificate from a server.
     pub fn from_pem(pem: &[u8]) -> Result<Self, InvalidCertificate> {
         let chain = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>();
         let chain = chain.map_err(|_| InvalidCertificate::Malformed)?;
@@ -118,7 +121,8 @@ impl Certificate {
         }
     }
 
-    /// Returns whether a name of the certificate matches `host`. A wildcard stands for exactly one label.
+    /// Returns whether a name of the certificate matches `host`. A wildcard stands for exactly one
+    /// label.
     pub fn covers(&self, host: &str) -> bool {
         let host = normalize_host(host);
         self.names.iter().any(|name| certificate_name_matches(name, &host))

@@ -18,7 +18,8 @@ type Hook = dyn Fn(&str, &str) -> Answer + Send + Sync;
 pub struct Challenges(Arc<Hook>);
 
 impl Challenges {
-    /// Wraps a function from a host and a token to the key authorization. After `None`, the request is routed as usual.
+    /// Wraps a function from a host and a token to the key authorization. After `None`, the request
+    /// is routed as usual.
     ///
     /// Any client can cause calls, so the function must limit its own rate and time.
     pub fn new(

@@ -51,7 +51,8 @@ pub(crate) async fn serve(worker: Rc<Worker>, accepted: Accepted) {
     }
 }
 
-/// Serves a connection. The phases are boxed, so that an idle connection does not reserve the memory of the largest.
+/// Serves a connection. The phases are boxed, so that an idle connection does not reserve the
+/// memory of the largest.
 async fn run(worker: Rc<Worker>, Accepted { stream, protocol, slot }: Accepted) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let stream = TcpStream::from_std(stream)?;
@@ -73,7 +74,8 @@ async fn run(worker: Rc<Worker>, Accepted { stream, protocol, slot }: Accepted) 
             return Box::pin(tunnel::serve_tcp(&client, Socket::plain(stream), port)).await;
         }
     };
-    // HTTP/2 may only start a connection. Later, its preface could be a request that was smuggled through a balancer.
+    // HTTP/2 may only start a connection. Later, its preface could be a request that was smuggled
+    // through a balancer.
     let mut is_new = true;
     while client.wait_for_input(&socket).await? {
         if is_new && socket.unread().starts_with(HTTP2_PREFACE) {

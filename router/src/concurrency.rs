@@ -1,4 +1,5 @@
-//! Measures the mean number of requests in progress. Sampling the current number would miss short requests.
+//! Measures the mean number of requests in progress. Sampling the current number would miss short
+//! requests.
 
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
@@ -12,8 +13,9 @@ const COUNT_BITS: u32 = 24;
 #[derive(Debug)]
 pub(crate) struct Gauge {
     epoch: Instant,
-    /// The high bits hold the sum of all end times minus the sum of all start times, in microseconds, and wrap around.
-    /// One word keeps that sum consistent with the count, without a lock that all threads would contend for.
+    /// The high bits hold the sum of all end times minus the sum of all start times, in
+    /// microseconds, and wrap around. One word keeps that sum consistent with the count, without a
+    /// lock that all threads would contend for.
     state: AtomicU64,
 }
 
@@ -54,7 +56,8 @@ impl Gauge {
 
 impl RequestTime {
     pub(crate) fn since(self, earlier: RequestTime) -> Duration {
-        // The difference is negative if a thread was interrupted between reading the clock and ending its request.
+        // The difference is negative if a thread was interrupted between reading the clock and
+        // ending its request.
         let micros = self.0.wrapping_sub(earlier.0).cast_signed() >> COUNT_BITS;
         Duration::from_micros(micros.try_into().unwrap_or(0))
     }

@@ -111,7 +111,8 @@ impl Connection {
         self.transfer.upload.get() == UploadState::Ended
     }
 
-    /// Ends the request after its complete response. An app that has accepted the request early still gets the body.
+    /// Ends the request after its complete response. An app that has accepted the request early
+    /// still gets the body.
     pub(crate) fn release(mut self, status: StatusCode) {
         if self.link.is_busy() {
             self.link.drive();
@@ -125,7 +126,8 @@ impl Connection {
     }
 
     fn is_reusable(&self, status: StatusCode) -> bool {
-        // Careless servers do not read a refused, redirected or unexpected body, and then take it for the next request.
+        // Careless servers do not read a refused, redirected or unexpected body, and then take it
+        // for the next request.
         let may_be_unread = self
             .upload_method
             .as_ref()

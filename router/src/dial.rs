@@ -1,4 +1,5 @@
-//! Finds a backend that accepts a connection. No request is sent meanwhile, so this is safe for every method.
+//! Finds a backend that accepts a connection. No request is sent meanwhile, so this is safe for
+//! every method.
 
 use std::collections::HashSet;
 use std::io;
@@ -18,8 +19,8 @@ use crate::limits::{CONNECT_STAGGER, CONNECT_TIMEOUT, CONNECTS_MAX, DOWN_BACKEND
 use crate::probe::contact_of;
 use crate::socket::Socket;
 
-/// Returns the first connection that opens. The number of connects doubles while no connect ends, so that many dead backends
-/// cost little more time than one.
+/// Returns the first connection that opens. The number of connects doubles while no connect ends,
+/// so that many dead backends cost little more time than one.
 pub(crate) async fn dial(
     balancer: &Balancer,
     first: Lease,
@@ -51,7 +52,8 @@ pub(crate) async fn dial(
 
 /// Opens a connection, and doubts the backend if that is slow.
 fn connect(lease: Lease) -> impl Future<Output = io::Result<(Lease, Socket)>> {
-    // This timer starts before the race's timer, so the doubt is recorded before a competitor can win.
+    // This timer starts before the race's timer, so the doubt is recorded before a competitor can
+    // win.
     let slow = sleep(CONNECT_STAGGER);
     async move {
         let backend = Arc::clone(&lease.backend);

@@ -71,8 +71,9 @@ impl Download {
         }
     }
 
-    /// Collects a short body, so that it leaves together with the headers. An HTTP/2 client such as curl cuts its upload
-    /// short when it sees an error status, which resets the stream and would lose the rest of the response.
+    /// Collects a short body, so that it leaves together with the headers. An HTTP/2 client such as
+    /// curl cuts its upload short when it sees an error status, which resets the stream and would
+    /// lose the rest of the response.
     pub(crate) async fn read_ahead(&mut self) {
         let reading = async {
             while self.bytes_ahead() < REFUSAL_BYTES
@@ -130,7 +131,8 @@ impl Body for Download {
             return Poll::Ready(frame.map(Ok));
         }
         if !self.transfer.is_truncated.replace(true) {
-            // An immediate error would make hyper discard the status and the bytes that it has not sent yet.
+            // An immediate error would make hyper discard the status and the bytes that it has not
+            // sent yet.
             context.waker().wake_by_ref();
         } else if self.transfer.version == Version::HTTP_2 {
             return Poll::Ready(Some(Err(ProxyError::Truncated)));

@@ -1,4 +1,5 @@
-//! The addresses of backends. All routes to an address share its connections and its count of requests.
+//! The addresses of backends. All routes to an address share its connections and its count of
+//! requests.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};

@@ -4,7 +4,8 @@ use http::StatusCode;
 
 use crate::limits::HEADERS_MAX;
 
-/// The reason why the router answers or aborts a request itself. Clients see the text, so it names no backend.
+/// The reason why the router answers or aborts a request itself. Clients see the text, so it names
+/// no backend.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 pub(crate) enum ProxyError {
     #[error("the request needs a path and exactly one valid Host header")]

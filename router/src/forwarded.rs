@@ -12,7 +12,8 @@ static HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 static PORT: HeaderName = HeaderName::from_static("x-forwarded-port");
 static PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 
-/// Returns whether a trusted proxy received the request over TLS, or `None` if no such proxy reports the protocol.
+/// Returns whether a trusted proxy received the request over TLS, or `None` if no such proxy
+/// reports the protocol.
 pub(crate) fn proxy_has_tls(headers: &HeaderMap, client: &Client) -> Option<bool> {
     if !client.is_trusted() {
         return None;
@@ -28,7 +29,8 @@ pub(crate) fn proxy_has_tls(headers: &HeaderMap, client: &Client) -> Option<bool
     Some(scheme.eq_ignore_ascii_case("https") || scheme.eq_ignore_ascii_case("wss"))
 }
 
-/// Returns the nearest address on the request's way that is not a trusted proxy. Earlier addresses may be forged.
+/// Returns the nearest address on the request's way that is not a trusted proxy. Earlier addresses
+/// may be forged.
 pub(crate) fn origin(headers: &HeaderMap, client: &Client) -> IpAddr {
     let mut earlier = elements(headers, &FOR).rev();
     let mut address = client.address();
@@ -40,7 +42,8 @@ pub(crate) fn origin(headers: &HeaderMap, client: &Client) -> IpAddr {
     address
 }
 
-/// Adds the client's address, and the host, port and protocol that it asked for. A trusted proxy's values stay.
+/// Adds the client's address, and the host, port and protocol that it asked for. A trusted proxy's
+/// values stay.
 pub(crate) fn describe_client(
     headers: &mut HeaderMap,
     client: &Client,
@@ -71,7 +74,8 @@ pub(crate) fn remove_forged(headers: &mut HeaderMap, is_trusted: bool) {
 }
 
 fn is_forged(name: &str, is_trusted: bool) -> bool {
-    // CGI and WSGI do not distinguish `_` from `-`, and a trusted proxy passes such a name on unchecked.
+    // CGI and WSGI do not distinguish `_` from `-`, and a trusted proxy passes such a name on
+    // unchecked.
     match name.contains('_') {
         true => describes_client(&name.replace('_', "-")),
         false => describes_client(name) && !is_trusted,

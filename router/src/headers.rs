@@ -8,7 +8,8 @@ use http::uri::Authority;
 use crate::error::ProxyError;
 use crate::forwarded::describes_client;
 
-/// Returns the host and port that a request is for, or `None` if they are missing, ambiguous or malformed.
+/// Returns the host and port that a request is for, or `None` if they are missing, ambiguous or
+/// malformed.
 pub(crate) fn authority(request: &Parts) -> Option<Authority> {
     let mut hosts = request.headers.get_all(header::HOST).iter();
     let authority = match (request.uri.authority(), hosts.next(), hosts.next()) {
@@ -19,14 +20,15 @@ pub(crate) fn authority(request: &Parts) -> Option<Authority> {
     (!authority.as_str().contains('@')).then_some(authority)
 }
 
-/// Returns whether a message asks for, or confirms, an upgrade to WebSocket. Other upgrades are not passed on: with `h2c`, a client
-/// could send requests whose headers the router never sees.
+/// Returns whether a message asks for, or confirms, an upgrade to WebSocket. Other upgrades are not
+/// passed on: with `h2c`, a client could send requests whose headers the router never sees.
 pub(crate) fn is_websocket(headers: &HeaderMap) -> bool {
     has_element(headers, &header::UPGRADE, "websocket")
         && has_element(headers, &header::CONNECTION, "upgrade")
 }
 
-/// Removes the headers that describe the sender's connection. Fails for a transfer coding that hyper does not decode.
+/// Removes the headers that describe the sender's connection. Fails for a transfer coding that
+/// hyper does not decode.
 pub(crate) fn remove_hop_by_hop(
     headers: &mut HeaderMap,
     is_websocket: bool,
@@ -38,7 +40,8 @@ pub(crate) fn remove_hop_by_hop(
         if !is_chunked || codings.next().is_some() {
             return Err(ProxyError::TransferCoding);
         }
-        // The length of a chunked message is not to be trusted: the next hop could find a second message in its body.
+        // The length of a chunked message is not to be trusted: the next hop could find a second
+        // message in its body.
         headers.remove(header::CONTENT_LENGTH);
     }
     let options = elements(headers, &header::CONNECTION).filter(|name| !is_hop_by_hop(name));
@@ -58,7 +61,8 @@ pub(crate) fn remove_hop_by_hop(
     Ok(())
 }
 
-/// Turns a client's headers into the headers for the backend. `length` is the size of the body, if it is known.
+/// Turns a client's headers into the headers for the backend. `length` is the size of the body, if
+/// it is known.
 pub(crate) fn rewrite_request(
     request: &mut Parts,
     length: Option<u64>,
@@ -70,7 +74,8 @@ pub(crate) fn rewrite_request(
     if accepts_trailers {
         headers.insert(header::TE, HeaderValue::from_static("trailers"));
     }
-    // The framing comes from the body that the router sends, so the backend cannot disagree about its end.
+    // The framing comes from the body that the router sends, so the backend cannot disagree about
+    // its end.
     let had_length = headers.remove(header::CONTENT_LENGTH).is_some();
     match length {
         Some(0) if !had_length => None,

@@ -32,7 +32,8 @@ pub(crate) struct Health {
     failed_at: Option<Instant>,
     is_suspect: bool,
     is_stale: bool,
-    /// True if the port was closed while the backend was unconfirmed. A later listener may belong to another app.
+    /// True if the port was closed while the backend was unconfirmed. A later listener may belong
+    /// to another app.
     is_dropped: bool,
     /// True from the time that a request asks for a probe until the probe starts.
     pub(crate) is_probe_requested: bool,

@@ -1,4 +1,5 @@
-//! Holds the requests of an [`OnDemand`] route until a backend accepts them. Their bodies stay unread meanwhile.
+//! Holds the requests of an [`OnDemand`] route until a backend accepts them. Their bodies stay
+//! unread meanwhile.
 
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -20,7 +21,8 @@ use crate::table::Entry;
 pub(crate) struct Queue {
     /// Also signals each change of the route's backends.
     settings: watch::Sender<Option<OnDemand>>,
-    /// Only the oldest request connects. All requests at once would overflow the accept queue of a small server.
+    /// Only the oldest request connects. All requests at once would overflow the accept queue of a
+    /// small server.
     turn: Mutex<()>,
     /// True if a request has been held since the last change of the route.
     is_announced: AtomicBool,

@@ -40,7 +40,8 @@ struct Watchdog<'a> {
     pause: Alarm,
 }
 
-/// Serves requests. Returns `Continue` if the connection is idle, which frees hyper's buffers until the next request.
+/// Serves requests. Returns `Continue` if the connection is idle, which frees hyper's buffers until
+/// the next request.
 pub(crate) async fn serve(client: &Rc<Client>, socket: &Socket) -> io::Result<ControlFlow<()>> {
     socket.set_batch(Some(client.worker.batch.clone()));
     let websocket = &Cell::new(None);

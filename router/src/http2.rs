@@ -33,8 +33,8 @@ struct Streams {
     resets: Rc<Resets>,
 }
 
-/// The rate of streams that end before their response. They cause work for a backend, but escape the limit on
-/// concurrent streams (CVE-2023-44487).
+/// The rate of streams that end before their response. They cause work for a backend, but escape
+/// the limit on concurrent streams (CVE-2023-44487).
 struct Resets {
     epoch: Instant,
     bucket: RefCell<TokenBucket>,
@@ -113,7 +113,8 @@ impl<F: Future<Output = ()> + 'static> Executor<F> for Streams {
             if resets.is_excessive.get() {
                 return;
             }
-            // The body cannot watch the time, because hyper does not poll it while the client's window is closed.
+            // The body cannot watch the time, because hyper does not poll it while the client's
+            // window is closed.
             tokio::select! {
                 biased;
                 () = stream => {}

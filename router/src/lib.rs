@@ -1,12 +1,14 @@
-//! A reverse proxy for HTTP/1, HTTP/2, WebSockets, gRPC and TCP, which terminates TLS. It knows no scheduler.
+//! A reverse proxy for HTTP/1, HTTP/2, WebSockets, gRPC and TCP, which terminates TLS. It knows no
+//! scheduler.
 //!
-//! To stop a backend without a failed request, remove it with [`Router::set`], await [`Router::idle`], and only then
-//! signal the backend.
+//! To stop a backend without a failed request, remove it with [`Router::set`], await
+//! [`Router::idle`], and only then signal the backend.
 //!
-//! The router avoids dead backends on its own evidence, so it needs no scheduler to survive the loss of a machine.
+//! The router avoids dead backends on its own evidence, so it needs no scheduler to survive the
+//! loss of a machine.
 //!
-//! Each connection stays on one worker thread, which has its own connections to the backends. An HTTP/1 request runs
-//! in a single task, from the client's socket to the backend's socket and back.
+//! Each connection stays on one worker thread, which has its own connections to the backends. An
+//! HTTP/1 request runs in a single task, from the client's socket to the backend's socket and back.
 //!
 //! | Module | Contents |
 //! |---|---|

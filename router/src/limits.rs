@@ -6,26 +6,31 @@ use std::time::Duration;
 use mezzo_limits::Rate;
 use tokio::sync::Semaphore;
 
-/// Maximum size of each buffer of a connection, unless the headers may be larger. Bodies are streamed.
+/// Maximum size of each buffer of a connection, unless the headers may be larger. Bodies are
+/// streamed.
 pub(crate) const BUFFER_BYTES: usize = 64 << 10;
 
-/// Maximum number of times that a request is sent. It limits the harm of a request that crashes its backend.
+/// Maximum number of times that a request is sent. It limits the harm of a request that crashes its
+/// backend.
 pub(crate) const ATTEMPTS_MAX: usize = 3;
 
 /// Time to connect to a backend; enough for one retransmitted SYN.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Time after which a pending connect gets a competitor, as in RFC 8305. The kernel repeats a lost SYN only after 1 s.
+/// Time after which a pending connect gets a competitor, as in RFC 8305. The kernel repeats a lost
+/// SYN only after 1 s.
 pub(crate) const CONNECT_STAGGER: Duration = Duration::from_millis(250);
 
 /// Maximum number of pending connects of one request, each of which needs a file descriptor.
 pub(crate) const CONNECTS_MAX: usize = 8;
 
-/// Number of backends after which a request no longer tries those that are known to be down. Without this limit, each
-/// request to a large app that has crashed would cost thousands of connects.
+/// Number of backends after which a request no longer tries those that are known to be down.
+/// Without this limit, each request to a large app that has crashed would cost thousands of
+/// connects.
 pub(crate) const DOWN_BACKENDS_MAX: usize = 16;
 
-/// Maximum time for which a request waits for its app to start, even if the route has a longer timeout.
+/// Maximum time for which a request waits for its app to start, even if the route has a longer
+/// timeout.
 pub(crate) const HOLD_MAX: Duration = Duration::from_secs(300);
 
 /// The held requests of all apps may use one in this many client connections.
@@ -34,11 +39,12 @@ pub(crate) const HELD_DIVISOR: usize = 2;
 /// The held requests of one app may use one in this many client connections.
 pub(crate) const HELD_PER_APP_DIVISOR: usize = 16;
 
-/// Time after which a held request first repeats its connect; it doubles each time. A server whose accept queue is full
-/// drops the SYN, which the kernel would repeat only after 1 s.
+/// Time after which a held request first repeats its connect; it doubles each time. A server whose
+/// accept queue is full drops the SYN, which the kernel would repeat only after 1 s.
 pub(crate) const HELD_CONNECT_PATIENCE: Duration = Duration::from_millis(20);
 
-/// First pause between the connects to a new backend that does not listen yet. Each pause is an eighth longer.
+/// First pause between the connects to a new backend that does not listen yet. Each pause is an
+/// eighth longer.
 pub(crate) const LISTEN_PAUSE_MIN: Duration = Duration::from_micros(500);
 
 /// Longest pause between the connects to a backend that does not listen.
@@ -47,22 +53,23 @@ pub(crate) const LISTEN_PAUSE_MAX: Duration = Duration::from_millis(100);
 /// Minimum time over which the number of requests in progress is averaged.
 pub(crate) const CONCURRENCY_WINDOW: Duration = Duration::from_secs(1);
 
-/// Time without a response after which the backend is probed. It doubles with each probe, because probes fill the
-/// accept queue of a server that handles one request at a time.
+/// Time without a response after which the backend is probed. It doubles with each probe, because
+/// probes fill the accept queue of a server that handles one request at a time.
 pub(crate) const RESPONSE_PATIENCE: Duration = Duration::from_millis(500);
 
 /// Maximum duration of a probe, and minimum time between the starts of two probes of a backend.
 pub(crate) const PROBE_INTERVAL: Duration = mezzo_net::PROBE_TIMEOUT;
 
-/// Maximum number of concurrent probes that no request has asked for. Each counts for at least [`CONNECT_STAGGER`],
-/// so a router with a large table starts at most 1,024 of them per second.
+/// Maximum number of concurrent probes that no request has asked for. Each counts for at least
+/// [`CONNECT_STAGGER`], so a router with a large table starts at most 1,024 of them per second.
 pub(crate) const ROUTINE_PROBES_MAX: usize = 256;
 
 /// Time for which a backend is avoided after it has broken off a response.
 pub(crate) const FAILURE_PAUSE: Duration = Duration::from_secs(2);
 
-/// Time for which an unused connection to a backend stays usable. It is below the keep-alive timeout of common
-/// servers (2 s in Gunicorn), so that a backend does not close a connection while a request is on its way.
+/// Time for which an unused connection to a backend stays usable. It is below the keep-alive
+/// timeout of common servers (2 s in Gunicorn), so that a backend does not close a connection while
+/// a request is on its way.
 pub(crate) const POOL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Maximum number of unused connections per backend and worker.
@@ -74,17 +81,20 @@ pub(crate) const POOL_SWEEP_PAUSE: Duration = Duration::from_millis(100);
 /// Pause after a failed `accept`. The kernel does not signal when a file descriptor is free again.
 pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Number of connections or HTTP/2 streams that a client gets even if half of the limit is in use. The same applies to
-/// the held requests of an app.
+/// Number of connections or HTTP/2 streams that a client gets even if half of the limit is in use.
+/// The same applies to the held requests of an app.
 pub(crate) const SMALL_SHARE: usize = 32;
 
-/// Prefix length of the IPv6 network that counts as one client. Providers commonly assign this size to a household.
+/// Prefix length of the IPv6 network that counts as one client. Providers commonly assign this size
+/// to a household.
 pub(crate) const IPV6_CLIENT_PREFIX: u32 = 56;
 
-/// Maximum number of HTTP/2 streams of one client on all its connections. Each worker grants an equal part.
+/// Maximum number of HTTP/2 streams of one client on all its connections. Each worker grants an
+/// equal part.
 pub(crate) const CLIENT_STREAMS_MAX: usize = 1024;
 
-/// Maximum number of headers of an HTTP/2 request, in which each cookie is a header. hyper allows 100 for HTTP/1.
+/// Maximum number of headers of an HTTP/2 request, in which each cookie is a header. hyper allows
+/// 100 for HTTP/1.
 pub(crate) const HEADERS_MAX: usize = 256;
 
 /// Maximum size of a write that is copied into a batch.
@@ -105,10 +115,12 @@ pub(crate) const REFUSAL_TIMEOUT: Duration = Duration::from_millis(250);
 /// Size of a refusal's body at which the headers stop waiting.
 pub(crate) const REFUSAL_BYTES: u64 = 16 << 10;
 
-/// Number of pieces of a refusal's body at which the headers stop waiting. Each piece can keep a buffer in memory.
+/// Number of pieces of a refusal's body at which the headers stop waiting. Each piece can keep a
+/// buffer in memory.
 pub(crate) const REFUSAL_FRAMES_MAX: usize = 16;
 
-/// Time without progress after which a client's half-close is passed on. Many servers then cancel the request.
+/// Time without progress after which a client's half-close is passed on. Many servers then cancel
+/// the request.
 pub(crate) const HALF_CLOSE_DELAY: Duration = Duration::from_secs(1);
 
 /// Maximum time for which unwanted input is discarded, so that the client can read its response.
@@ -117,11 +129,12 @@ pub(crate) const LINGER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time without input after which the discarding ends.
 pub(crate) const LINGER_SILENCE: Duration = Duration::from_secs(5);
 
-/// Time for which a drain keeps an idle HTTP/1 connection open. Closing at once would race with a busy client's next
-/// request, whose response can announce the close instead.
+/// Time for which a drain keeps an idle HTTP/1 connection open. Closing at once would race with a
+/// busy client's next request, whose response can announce the close instead.
 pub(crate) const DRAIN_SILENCE: Duration = Duration::from_secs(2);
 
-/// Time without traffic after which the kernel probes the peer of a tunnel or of an HTTP/2 connection.
+/// Time without traffic after which the kernel probes the peer of a tunnel or of an HTTP/2
+/// connection.
 pub(crate) const KEEPALIVE_IDLE: Duration = Duration::from_secs(30);
 
 /// Time between two keepalive probes.
@@ -133,7 +146,8 @@ pub(crate) const KEEPALIVE_PROBES: u32 = 3;
 /// Maximum number of unread bytes of an HTTP/2 stream.
 pub(crate) const STREAM_WINDOW_BYTES: u32 = 128 << 10;
 
-/// Maximum number of unread bytes of an HTTP/2 connection. By default, stalled streams cannot block the other streams.
+/// Maximum number of unread bytes of an HTTP/2 connection. By default, stalled streams cannot block
+/// the other streams.
 pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 128 * STREAM_WINDOW_BYTES;
 
 /// Rate at which the client of an HTTP/2 connection may reset streams before their responses.
@@ -160,8 +174,8 @@ pub(crate) const FOREVER: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Limits on clients and backends.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Maximum number of client connections, each of which needs two file descriptors. One client address gets at most
-    /// half of them, unless it is a trusted proxy.
+    /// Maximum number of client connections, each of which needs two file descriptors. One client
+    /// address gets at most half of them, unless it is a trusted proxy.
     pub connections: usize,
     /// Maximum size of the headers of a request or response, between 8 KiB and 512 KiB.
     pub header_bytes: usize,
@@ -171,11 +185,13 @@ pub struct Limits {
     pub handshake: Duration,
     /// Time for a client to send the headers of its next request.
     pub head: Duration,
-    /// Time from the last received byte of a request to the start of its response. The client then gets 504.
+    /// Time from the last received byte of a request to the start of its response. The client then
+    /// gets 504.
     pub response: Duration,
     /// Time without traffic after which a response or a WebSocket is aborted.
     pub idle: Duration,
-    /// Time without [`Router::confirm`](crate::Router::confirm) after which the routes are stale; `None` for never.
+    /// Time without [`Router::confirm`](crate::Router::confirm) after which the routes are stale;
+    /// `None` for never.
     pub table_age: Option<Duration>,
 }
 
@@ -184,7 +200,8 @@ impl Limits {
     pub(crate) fn clamped(self) -> Self {
         Limits {
             connections: self.connections.clamp(1, Semaphore::MAX_PERMITS),
-            // HTTP/2 counts 32 bytes for each header, so the upper bound also keeps a `HeaderMap` from overflowing.
+            // HTTP/2 counts 32 bytes for each header, so the upper bound also keeps a `HeaderMap`
+            // from overflowing.
             header_bytes: self.header_bytes.clamp(8 << 10, 512 << 10),
             streams: self.streams.max(1),
             head: self.head.min(FOREVER),

@@ -1,7 +1,7 @@
 //! HTTP/1.1 or HTTP/2 on a socket to a backend.
 //!
-//! A link carries one request at a time, also with HTTP/2. The long streams of one client thus cannot use up the
-//! backend's limit on streams, or its window, at the expense of other clients.
+//! A link carries one request at a time, also with HTTP/2. The long streams of one client thus
+//! cannot use up the backend's limit on streams, or its window, at the expense of other clients.
 
 use std::io;
 use std::net::Shutdown;
@@ -24,7 +24,8 @@ use crate::upload::Upload;
 pub(crate) struct Link {
     pub(crate) socket: Socket,
     sender: Sender,
-    /// The I/O of an open HTTP/1.1 link, which runs in the request's task. HTTP/2 has its own tasks.
+    /// The I/O of an open HTTP/1.1 link, which runs in the request's task. HTTP/2 has its own
+    /// tasks.
     driver: Option<http1::Connection<TokioIo<Socket>, Upload>>,
     subtask: Subtask,
 }
@@ -78,7 +79,8 @@ impl Link {
         }
     }
 
-    /// Queues a request. Its response and the response's body make progress only in [`Self::poll_with`].
+    /// Queues a request. Its response and the response's body make progress only in
+    /// [`Self::poll_with`].
     pub(crate) fn send(
         &mut self,
         mut request: Request<Upload>,

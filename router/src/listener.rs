@@ -79,7 +79,8 @@ async fn accept_all(shared: Arc<Shared>, listener: TcpListener, protocol: Protoc
     }
 }
 
-/// Accepts at most one connection. Cancel-safe: a client stays in the listen backlog until the router can serve it.
+/// Accepts at most one connection. Cancel-safe: a client stays in the listen backlog until the
+/// router can serve it.
 async fn accept(
     shared: &Arc<Shared>,
     listener: &TcpListener,

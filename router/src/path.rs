@@ -1,4 +1,5 @@
-//! The normal form of a request's path. It only selects the route: the backend gets the original path.
+//! The normal form of a request's path. It only selects the route: the backend gets the original
+//! path.
 
 use std::borrow::Cow;
 
@@ -8,8 +9,9 @@ use crate::error::ProxyError;
 
 /// Returns `host/segment/segment`, decoded and without empty segments.
 ///
-/// Refuses everything that some server reads as a dot segment, because such a path could leave its route's prefix.
-/// Servers on Windows take `\` for `/`, and Java's servers ignore the parameters after a `;`.
+/// Refuses everything that some server reads as a dot segment, because such a path could leave its
+/// route's prefix. Servers on Windows take `\` for `/`, and Java's servers ignore the parameters
+/// after a `;`.
 pub(crate) fn lookup_key(host: &str, path: &str) -> Result<Vec<u8>, ProxyError> {
     let mut key = Vec::with_capacity(host.len() + path.len());
     key.extend_from_slice(host.trim_end_matches('.').as_bytes());

@@ -1,6 +1,7 @@
 //! A worker's unused connections to backends.
 //!
-//! hyper's pooling client cannot open a connection without committing a request to it, which a race of connects needs.
+//! hyper's pooling client cannot open a connection without committing a request to it, which a race
+//! of connects needs.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -14,7 +15,8 @@ use crate::endpoint::Endpoint;
 use crate::limits::{POOL_CONNECTIONS_MAX, POOL_SWEEP_PAUSE, POOL_TIMEOUT};
 use crate::link::Link;
 
-/// The links by endpoint and protocol, oldest first. A task closes expired links for as long as the map has a key.
+/// The links by endpoint and protocol, oldest first. A task closes expired links for as long as the
+/// map has a key.
 #[derive(Clone, Default)]
 pub(crate) struct Pool(Rc<RefCell<HashMap<Key, Vec<Unused>>>>);
 

@@ -1,4 +1,5 @@
-//! Asks a backend's kernel whether the backend is alive. The kernel accepts connections even for a busy process.
+//! Asks a backend's kernel whether the backend is alive. The kernel accepts connections even for a
+//! busy process.
 
 use std::io::{self, ErrorKind};
 

@@ -161,7 +161,8 @@ async fn forward(
             _ => ProxyError::Timeout,
         }
     };
-    // A held request may have the same deadline, and gets the more precise error from the first arm.
+    // A held request may have the same deadline, and gets the more precise error from the first
+    // arm.
     let result = tokio::select! {
         biased;
         result = attempts.run() => result,

@@ -33,10 +33,12 @@ pub struct Route {
     pub requires_tls: bool,
     /// Uses HTTP/2 without TLS towards the backends.
     pub is_grpc: bool,
-    /// Replaces [`Limits::response`](crate::Limits::response), and raises [`Limits::idle`](crate::Limits::idle). For TCP,
-    /// it is the allowed time without traffic. gRPC and TCP routes have no time limit by default.
+    /// Replaces [`Limits::response`](crate::Limits::response), and raises
+    /// [`Limits::idle`](crate::Limits::idle). For TCP, it is the allowed time without traffic. gRPC
+    /// and TCP routes have no time limit by default.
     pub timeout: Option<Duration>,
-    /// Holds the HTTP requests that no backend accepts, for up to the time that a response may take.
+    /// Holds the HTTP requests that no backend accepts, for up to the time that a response may
+    /// take.
     pub on_demand: Option<OnDemand>,
 }
 

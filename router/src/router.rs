@@ -26,7 +26,8 @@ use crate::{
     RouteKey, Statistics, Totals, listener,
 };
 
-/// A running proxy. Clones share it, and dropping the last clone closes all listeners and connections.
+/// A running proxy. Clones share it, and dropping the last clone closes all listeners and
+/// connections.
 #[derive(Clone, Debug)]
 pub struct Router {
     shared: Arc<Shared>,
@@ -96,7 +97,8 @@ impl Router {
         Ok(Router { shared, _stop: Arc::new(stop_guard) })
     }
 
-    /// Accepts clients until the result is dropped. Other descriptors of the same socket stay usable afterwards.
+    /// Accepts clients until the result is dropped. Other descriptors of the same socket stay
+    /// usable afterwards.
     ///
     /// # Errors
     /// The socket cannot be registered for events.
@@ -104,7 +106,8 @@ impl Router {
         listener::start(&self.shared, listener, protocol)
     }
 
-    /// Adds or replaces a route. The route keeps its statistics, and a backend that stays keeps its health.
+    /// Adds or replaces a route. The route keeps its statistics, and a backend that stays keeps its
+    /// health.
     ///
     /// # Errors
     /// The host, the path or a backend is malformed. The previous route then keeps serving.
@@ -112,9 +115,9 @@ impl Router {
         self.shared.table.set(key, route)
     }
 
-    /// Sets which backends of a route may have ended unnoticed. The router probes them each second, and uses them while
-    /// they accept. After one refusal, a backend gets no request until it is no longer suspect, because another app may
-    /// take its port.
+    /// Sets which backends of a route may have ended unnoticed. The router probes them each second,
+    /// and uses them while they accept. After one refusal, a backend gets no request until it is no
+    /// longer suspect, because another app may take its port.
     pub fn set_suspects(&self, key: &RouteKey, is_suspect: impl Fn(&str) -> bool) {
         let Some(route) = self.shared.table.get(key) else { return };
         for backend in route.balancer.backends() {
@@ -127,11 +130,12 @@ impl Router {
         self.shared.table.remove(key);
     }
 
-    /// Sets the certificate for a host name. A wildcard certificate must be set for each of its hosts.
+    /// Sets the certificate for a host name. A wildcard certificate must be set for each of its
+    /// hosts.
     ///
     /// # Errors
-    /// The certificate does not cover `name`, or it is outside its dates and would replace a valid certificate. The
-    /// previous certificate then keeps serving.
+    /// The certificate does not cover `name`, or it is outside its dates and would replace a valid
+    /// certificate. The previous certificate then keeps serving.
     pub fn set_certificate(
         &self,
         name: &str,
@@ -145,8 +149,9 @@ impl Router {
         self.shared.certificates.remove(name);
     }
 
-    /// Declares that the routes are up to date. After [`Limits::table_age`](crate::Limits::table_age) without this call,
-    /// the router probes all backends as if they were suspect.
+    /// Declares that the routes are up to date. After
+    /// [`Limits::table_age`](crate::Limits::table_age) without this call, the router probes all
+    /// backends as if they were suspect.
     pub fn confirm(&self) {
         self.shared.table.confirm();
     }
@@ -156,8 +161,8 @@ impl Router {
         self.shared.table.age()
     }
 
-    /// Waits until a backend has no request in progress, for any route. Use a timeout, because a WebSocket or a TCP
-    /// connection counts as a request for as long as it is open.
+    /// Waits until a backend has no request in progress, for any route. Use a timeout, because a
+    /// WebSocket or a TCP connection counts as a request for as long as it is open.
     pub fn idle(&self, backend: &str) -> impl Future<Output = ()> + Send + use<> {
         let endpoint =
             backend.parse().ok().and_then(|address| self.shared.table.endpoint(&address));
@@ -173,14 +178,15 @@ impl Router {
         self.shared.table.statistics()
     }
 
-    /// Returns the routes that have a request in progress, or had one since the previous call or about a second before.
-    /// Idle routes add nothing to the cost.
+    /// Returns the routes that have a request in progress, or had one since the previous call or
+    /// about a second before. Idle routes add nothing to the cost.
     pub fn take_activity(&self) -> Vec<Activity> {
         self.shared.table.active.take(Instant::now())
     }
 
-    /// Waits until an [on-demand](Route::on_demand) route gets a request after being idle, or begins to hold requests.
-    /// [`take_activity`](Self::take_activity) then includes the route. Cancel-safe.
+    /// Waits until an [on-demand](Route::on_demand) route gets a request after being idle, or
+    /// begins to hold requests. [`take_activity`](Self::take_activity) then includes the route.
+    /// Cancel-safe.
     pub async fn demanded(&self) {
         self.shared.table.active.announced().await;
     }
@@ -200,8 +206,8 @@ impl Router {
         }
     }
 
-    /// Stops accepting, asks the clients to reconnect, and waits for the last connection to end. Use a timeout, because
-    /// WebSockets, streams and TCP connections stay open.
+    /// Stops accepting, asks the clients to reconnect, and waits for the last connection to end.
+    /// Use a timeout, because WebSockets, streams and TCP connections stay open.
     pub async fn drain(&self) {
         self.shared.draining.cancel();
         self.shared.tasks.close();

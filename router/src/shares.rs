@@ -6,7 +6,8 @@ use mezzo_limits::Budget;
 
 use crate::limits::{IPV6_CLIENT_PREFIX, SMALL_SHARE};
 
-/// Reserves half of a limit for holders that use little. Equal shares would shrink to zero on a popular site.
+/// Reserves half of a limit for holders that use little. Equal shares would shrink to zero on a
+/// popular site.
 #[derive(Debug)]
 pub(crate) struct Shares<K = IpAddr> {
     budget: Budget<K>,

@@ -37,7 +37,8 @@ struct State {
     batch: Option<Batch>,
     /// Bytes of a postponed write that the transport has not taken yet.
     unsent: Vec<u8>,
-    /// The writer, while the batch is responsible for `unsent`. It takes over if the transport blocks or fails.
+    /// The writer, while the batch is responsible for `unsent`. It takes over if the transport
+    /// blocks or fails.
     postponed: Option<Waker>,
     written_at: Instant,
     is_flushed: bool,
@@ -70,8 +71,8 @@ impl Socket {
         })))
     }
 
-    /// Starts or ends the batching of small writes. With a batch, the writer must flush whenever it is woken, as hyper's
-    /// HTTP/1 connections do.
+    /// Starts or ends the batching of small writes. With a batch, the writer must flush whenever it
+    /// is woken, as hyper's HTTP/1 connections do.
     pub(crate) fn set_batch(&self, batch: Option<Batch>) {
         self.send_postponed();
         self.0.borrow_mut().batch = batch;
@@ -85,8 +86,8 @@ impl Socket {
         }
     }
 
-    /// Discards failed writes until all input has been read. A peer that answers early and closes makes writes fail
-    /// while its answer is still in the kernel's buffer.
+    /// Discards failed writes until all input has been read. A peer that answers early and closes
+    /// makes writes fail while its answer is still in the kernel's buffer.
     pub(crate) fn defer_write_errors(&self) {
         self.0.borrow_mut().defers_write_errors = true;
     }
@@ -105,13 +106,15 @@ impl Socket {
         self.0.borrow().written_at
     }
 
-    /// Returns whether the writer has passed all its bytes to the kernel. Sends a postponed write first.
+    /// Returns whether the writer has passed all its bytes to the kernel. Sends a postponed write
+    /// first.
     pub(crate) fn is_flushed(&self) -> bool {
         self.send_postponed();
         self.0.borrow().is_flushed
     }
 
-    /// Asks the kernel whether the peer has neither sent nor closed. The runtime learns that only at its next turn.
+    /// Asks the kernel whether the peer has neither sent nor closed. The runtime learns that only
+    /// at its next turn.
     pub(crate) fn is_quiet(&self) -> bool {
         let peeked = self.0.borrow().tcp().peek(&mut [MaybeUninit::uninit()]);
         peeked.is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
@@ -131,7 +134,8 @@ impl Socket {
         *unread = [bytes, unread].concat().into();
     }
 
-    /// Adds input to the unread bytes, and needs no buffer while it waits. Returns false at the end of the input.
+    /// Adds input to the unread bytes, and needs no buffer while it waits. Returns false at the end
+    /// of the input.
     pub(crate) fn poll_read_ahead(&self, context: &mut Context<'_>) -> Poll<io::Result<bool>> {
         let mut state = self.0.borrow_mut();
         let mut space = [MaybeUninit::uninit(); READ_AHEAD_BYTES];
@@ -147,13 +151,14 @@ impl Socket {
         let _ = self.0.borrow().tcp().shutdown(direction);
     }
 
-    /// Makes the connection end with a reset, so that the peer does not take its input for complete.
+    /// Makes the connection end with a reset, so that the peer does not take its input for
+    /// complete.
     pub(crate) fn abort(&self) {
         let _ = self.0.borrow().tcp().set_linger(Some(Duration::ZERO));
     }
 
-    /// Ends the output, and discards input until the peer closes. Closing with unread input would send a reset, which can
-    /// destroy the response (RFC 9112, section 9.6).
+    /// Ends the output, and discards input until the peer closes. Closing with unread input would
+    /// send a reset, which can destroy the response (RFC 9112, section 9.6).
     pub(crate) async fn linger(&self) {
         self.shut_down(Shutdown::Write);
         let deadline = Instant::now() + LINGER_TIMEOUT;
@@ -223,7 +228,8 @@ impl State {
     ) -> Poll<io::Result<()>> {
         let space = buffer.remaining();
         match ready!(Pin::new(&mut self.transport).poll_read(context, buffer)) {
-            // Many clients omit TLS's closing alert. HTTP and WebSocket detect a truncated message themselves.
+            // Many clients omit TLS's closing alert. HTTP and WebSocket detect a truncated message
+            // themselves.
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => {}
             result => result?,
         }

@@ -40,9 +40,11 @@ pub struct Statistics {
     pub in_flight: u64,
     /// Number of responses by status class, from 1xx to 5xx.
     pub responses: [u64; 5],
-    /// Number of requests that got a 5xx status or a truncated body, and of TCP connections that no backend accepted.
+    /// Number of requests that got a 5xx status or a truncated body, and of TCP connections that no
+    /// backend accepted.
     pub errors: u64,
-    /// Number of responses by the time until their headers; not cumulative. The last bucket has no upper bound.
+    /// Number of responses by the time until their headers; not cumulative. The last bucket has no
+    /// upper bound.
     pub latency: [u64; LATENCY_BOUNDS.len() + 1],
     /// Sum of the times in `latency`.
     pub latency_sum: Duration,

@@ -1,7 +1,8 @@
 //! A waker for a future that runs inside the task that currently needs it.
 //!
-//! hyper expects a connection to have its own task, and talks to it through channels. With the waker of the request's
-//! task, each message would schedule that task again. This waker only sets a flag, unless the task is waiting.
+//! hyper expects a connection to have its own task, and talks to it through channels. With the
+//! waker of the request's task, each message would schedule that task again. This waker only sets a
+//! flag, unless the task is waiting.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

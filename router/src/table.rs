@@ -113,7 +113,8 @@ impl Table {
         let _changes = self.changes.lock();
         let removed = self.index.write().routes.remove(key.to_string().as_bytes());
         if let Some(entry) = removed {
-            // A request that has already found the route must not reach a backend that counts as idle.
+            // A request that has already found the route must not reach a backend that counts as
+            // idle.
             entry.queue.update(None, || entry.balancer.clear());
             self.active.remove(&entry);
         }
@@ -131,7 +132,8 @@ impl Table {
             path::prefixes(&key).filter(|prefix| prefix.len() <= index.key_bytes_max);
         let route =
             prefixes.find_map(|prefix| index.routes.get(prefix)).ok_or(ProxyError::NoRoute)?;
-        // URL parsers read `//api/admin` as the path `/admin` of a host `api`, which is outside of the route `/api`.
+        // URL parsers read `//api/admin` as the path `/admin` of a host `api`, which is outside of
+        // the route `/api`.
         if matches!(path.as_bytes(), [b'/', b'/' | b'\\', ..])
             && matches!(&route.key, RouteKey::Http { path, .. } if path != "/")
         {

@@ -13,8 +13,8 @@ use tokio_rustls::rustls::{self, ServerConfig};
 use crate::route::normalize_host;
 use crate::{Certificate, InvalidCertificate};
 
-/// The certificates by the name for which they were set. Their other names do not count, because a tenant can write
-/// any name into a certificate.
+/// The certificates by the name for which they were set. Their other names do not count, because a
+/// tenant can write any name into a certificate.
 #[derive(Debug, Default)]
 pub(crate) struct Certificates(RwLock<HashMap<String, Certificate>>);
 
@@ -37,7 +37,8 @@ impl Certificates {
     ) -> Result<(), InvalidCertificate> {
         let name = normalize_host(name);
         let mut certificates = self.0.write();
-        // Without a valid certificate, the dates do not matter: the clock may be wrong shortly after a boot.
+        // Without a valid certificate, the dates do not matter: the clock may be wrong shortly
+        // after a boot.
         let has_valid = certificates.get(&name).is_some_and(|old| old.check(&name, now).is_ok());
         if has_valid || !certificate.covers(&name) {
             certificate.check(&name, now)?;

@@ -26,7 +26,8 @@ pub(crate) struct Transfer {
     pub(crate) is_answered: Cell<bool>,
     /// True if the response's body has broken off.
     pub(crate) is_truncated: Cell<bool>,
-    /// True if the client has ended its output. The client has either left, or still waits for the response.
+    /// True if the client has ended its output. The client has either left, or still waits for the
+    /// response.
     pub(crate) is_half_closed: Cell<bool>,
     active_at: Cell<Instant>,
     /// True if the request counts towards its client's share of streams.
@@ -89,13 +90,14 @@ impl Transfer {
         Alarm::default().until(|| self.active_at() + self.idle_limit.get()).await;
     }
 
-    /// Completes when an HTTP/1 client has ended its output. The connection's watchdog wakes the task.
+    /// Completes when an HTTP/1 client has ended its output. The connection's watchdog wakes the
+    /// task.
     pub(crate) async fn half_closed(&self) {
         poll_fn(|_| if self.is_half_closed.get() { Poll::Ready(()) } else { Poll::Pending }).await;
     }
 
-    /// Returns whether the client has given the backend a reason to close. Such a failure must not count against the
-    /// backend, or any client could take backends out of the rotation.
+    /// Returns whether the client has given the backend a reason to close. Such a failure must not
+    /// count against the backend, or any client could take backends out of the rotation.
     pub(crate) fn is_abandoned(&self) -> bool {
         self.is_half_closed.get() || self.upload.get() == UploadState::Failed
     }

@@ -120,7 +120,8 @@ impl Body for Upload {
 }
 
 impl Drop for Upload {
-    /// Discards the rest of the body. Many clients read the response only after they have sent everything.
+    /// Discards the rest of the body. Many clients read the response only after they have sent
+    /// everything.
     fn drop(&mut self) {
         if let Some(mut remainder) = self.0.take()
             && remainder.transfer.upload.get() != UploadState::Withheld

@@ -1,4 +1,5 @@
-//! The threads that serve connections. Each has its own runtime, so a request never wakes another thread.
+//! The threads that serve connections. Each has its own runtime, so a request never wakes another
+//! thread.
 
 use std::cell::RefCell;
 use std::net::TcpStream;
@@ -41,7 +42,8 @@ pub(crate) struct Worker {
     pub(crate) batch: Batch,
     /// A token per worker, because reading a token takes its lock.
     pub(crate) draining: CancellationToken,
-    /// The HTTP/2 requests by client. Each needs a connection to a backend, which the limit on clients does not cover.
+    /// The HTTP/2 requests by client. Each needs a connection to a backend, which the limit on
+    /// clients does not cover.
     pub(crate) streams: RefCell<Shares>,
 }
 

@@ -47,12 +47,14 @@ async fn keep_running(
                     let placed =
                         OfferCapacity::of(offer).fit(&task).filter(|_| record.task.is_none());
                     if placed.is_some() {
-                        // Save the task id before launching. If the launch is lost or this scheduler crashes,
-                        // reconciling the saved id shows whether the task exists.
+                        // Save the task id before launching. If the launch is lost or this
+                        // scheduler crashes, reconciling the saved id shows whether the task
+                        // exists.
                         record.task = Some(task.id().to_owned());
                         record.write(file)?;
                     }
-                    // If `placed` is `None`, the task list is empty, and `launch` declines the offer.
+                    // If `placed` is `None`, the task list is empty, and `launch` declines the
+                    // offer.
                     if let Err(error) = calls.launch(offer, placed.into_iter().collect()).await {
                         eprintln!("{error}");
                         events.reconcile(record.task());

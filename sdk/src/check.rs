@@ -11,7 +11,8 @@ pub enum CheckPort {
     /// A fixed port number.
     Number(u16),
     /// An index into the ports allocated to the task: 0 selects `PORT0`. For a
-    /// [published](crate::Task::publish) port, the check connects to the task's side of the mapping.
+    /// [published](crate::Task::publish) port, the check connects to the task's side of the
+    /// mapping.
     Own(usize),
 }
 
@@ -276,8 +277,9 @@ fn resolve_port(port: CheckPort, ports: &[u64]) -> u32 {
     }
 }
 
-/// Returns a task's ports in ascending order, so that index `i` holds the value of the task's environment variable
-/// `PORT<i>`. Returns at most 512 ports, the maximum number of those variables.
+/// Returns a task's ports in ascending order, so that index `i` holds the value of the task's
+/// environment variable `PORT<i>`. Returns at most 512 ports, the maximum number of those
+/// variables.
 pub(crate) fn ports_of(resources: &[v1::Resource]) -> Vec<u64> {
     const PORTS_MAX: usize = 512;
     let ranges = resources

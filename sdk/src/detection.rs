@@ -1,4 +1,5 @@
-//! Finds the masters or agents to connect to, from an address string in the syntax of the `--master` flag.
+//! Finds the masters or agents to connect to, from an address string in the syntax of the
+//! `--master` flag.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,8 +16,8 @@ use crate::error::{ConnectError, ServerKind, UnreachableAddresses};
 use crate::http_api::{Encoding, Peer};
 use crate::leader_memory::LeaderMemory;
 
-/// Delay before the long poll for the next leader opens. It spares short-lived clients the connections, and is shorter
-/// than an election.
+/// Delay before the long poll for the next leader opens. It spares short-lived clients the
+/// connections, and is shorter than an election.
 const POLL_DELAY: Duration = Duration::from_millis(500);
 
 /// Resolves an address to a list of candidate servers.
@@ -85,7 +86,8 @@ impl Detector {
         }
     }
 
-    /// Waits until another master proves that the `term` of `leader` has ended, and returns the new leader. Cancel-safe.
+    /// Waits until another master proves that the `term` of `leader` has ended, and returns the new
+    /// leader. Cancel-safe.
     pub(crate) async fn wait_for_successor(&self, leader: &str, term: &Term) -> Address {
         tokio::time::sleep(POLL_DELAY).await;
         let poll = |master: Address| async move {
@@ -102,8 +104,9 @@ impl Detector {
         self.inner.leader_other_than(known).await;
     }
 
-    /// Waits until ZooKeeper has named a leader other than `known` for one second, and returns that leader.
-    /// Ignores `rejected`, a master that has already answered "not the leader" to this client. Cancel-safe.
+    /// Waits until ZooKeeper has named a leader other than `known` for one second, and returns that
+    /// leader. Ignores `rejected`, a master that has already answered "not the leader" to this
+    /// client. Cancel-safe.
     pub(crate) async fn wait_for_new_leader(
         &self,
         known: Option<&Address>,
@@ -120,7 +123,8 @@ impl Detector {
     /// Connects to the first candidate that answers.
     ///
     /// # Errors
-    /// Returns the error of the last candidate. An `Unreachable` error names every unreachable candidate.
+    /// Returns the error of the last candidate. An `Unreachable` error names every unreachable
+    /// candidate.
     pub(crate) async fn connect_first<T, C: Future<Output = Result<T, ConnectError>> + Send>(
         &self,
         connect: impl Fn(Target) -> C + Send,
@@ -152,8 +156,8 @@ impl Detector {
     }
 }
 
-/// Returns the error to report if there was no server to try. This is only a fallback, because a parsed address always
-/// yields at least one server.
+/// Returns the error to report if there was no server to try. This is only a fallback, because a
+/// parsed address always yields at least one server.
 pub(crate) fn no_address(server: ServerKind) -> ConnectError {
     ConnectError::Address { server, address: String::new(), problem: "it is empty".to_owned() }
 }

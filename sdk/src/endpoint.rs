@@ -6,14 +6,16 @@ use mezzo_access::{AuthChannel, Identity, is_untrusted_peer};
 
 use crate::error::{ConnectError, ServerKind};
 
-/// Timeout for connecting: long enough for a busy server on another continent, and short enough for interactive use.
+/// Timeout for connecting: long enough for a busy server on another continent, and short enough for
+/// interactive use.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Interval of HTTP/2 keep-alive pings. The connection is closed if a ping times out.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Maximum size of a received message. It is large enough for the GET_TASKS response of a cluster with 200 000 tasks.
+/// Maximum size of a received message. It is large enough for the GET_TASKS response of a cluster
+/// with 200 000 tasks.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 256 << 20;
 
 /// A validated server address, with the client identity to present to that server.
@@ -25,13 +27,14 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    /// Returns a `Target` with an empty address. It is used only to build errors where the server's address is not
-    /// known.
+    /// Returns a `Target` with an empty address. It is used only to build errors where the server's
+    /// address is not known.
     pub(crate) fn without_address(server: ServerKind) -> Self {
         Target { server, address: String::new(), identity: Identity::default() }
     }
 
-    /// Connects immediately, so that an unreachable server causes an error here and not at the first call.
+    /// Connects immediately, so that an unreachable server causes an error here and not at the
+    /// first call.
     pub(crate) async fn connect(&self) -> Result<AuthChannel, ConnectError> {
         let endpoint = self
             .identity

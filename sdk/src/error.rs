@@ -52,15 +52,16 @@ pub enum ConnectError {
     Unreachable {
         /// The kind of server.
         server: ServerKind,
-        /// The server's address, `host:port`. If several servers were unreachable, their addresses, separated by commas.
+        /// The server's address, `host:port`. If several servers were unreachable, their addresses,
+        /// separated by commas.
         address: String,
         /// The underlying network error of the last address.
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
 
-    /// The server's address is on this machine, but the program that listens there is not run by a trusted user. That
-    /// program may be impersonating the server, so no credential was sent.
+    /// The server's address is on this machine, but the program that listens there is not run by a
+    /// trusted user. That program may be impersonating the server, so no credential was sent.
     #[error(
         "did not send the credential to {address}, because the program there might not be the real {server}"
     )]
@@ -122,14 +123,14 @@ fn dev_cluster_hint(server: ServerKind, address: &str) -> &'static str {
     }
 }
 
-/// Collects the addresses that were unreachable during one attempt to connect, so that the final error can name them
-/// all.
+/// Collects the addresses that were unreachable during one attempt to connect, so that the final
+/// error can name them all.
 #[derive(Debug, Default)]
 pub(crate) struct UnreachableAddresses(Vec<String>);
 
 impl UnreachableAddresses {
-    /// If `error` is `Unreachable`, records its address and replaces that address with a comma-separated list of all
-    /// addresses recorded so far. Returns any other error unchanged.
+    /// If `error` is `Unreachable`, records its address and replaces that address with a
+    /// comma-separated list of all addresses recorded so far. Returns any other error unchanged.
     pub(crate) fn merge(&mut self, mut error: ConnectError) -> ConnectError {
         if let ConnectError::Unreachable { address, .. } = &mut error {
             if !self.0.contains(&*address) {
@@ -156,7 +157,8 @@ impl ConnectError {
         }
     }
 
-    /// Returns whether the master has removed the framework, so that only a subscription without its id can succeed.
+    /// Returns whether the master has removed the framework, so that only a subscription without
+    /// its id can succeed.
     pub fn is_framework_removed(&self) -> bool {
         let ConnectError::Refused { message, .. } = self else { return false };
         MesosPhrase::FrameworkRemoved.begins(message)
@@ -259,7 +261,8 @@ pub enum SubscriptionEnd {
         problem: String,
     },
 
-    /// The agent requested a shutdown, or the executor could not reconnect to it within the recovery timeout.
+    /// The agent requested a shutdown, or the executor could not reconnect to it within the
+    /// recovery timeout.
     #[error("the executor must shut down: {reason}")]
     Shutdown {
         /// The cause of the shutdown.
@@ -293,8 +296,8 @@ pub enum OperatorError {
         message: String,
     },
 
-    /// The connection failed during the call, or the server is temporarily unavailable, for example because its disk is
-    /// full.
+    /// The connection failed during the call, or the server is temporarily unavailable, for example
+    /// because its disk is full.
     #[error("the {server} at {address} was unavailable during {call}: {message}")]
     Lost {
         /// The kind of server.
@@ -351,9 +354,10 @@ pub enum OperatorError {
     Connect(#[from] ConnectError),
 }
 
-/// Returns a hint to append to a 401 error from an agent, or an empty string for other errors. The client authenticates
-/// to agents with a token from the masters, not with the user's credentials. The cause may therefore be the masters'
-/// configuration, which the agent's own message cannot explain.
+/// Returns a hint to append to a 401 error from an agent, or an empty string for other errors. The
+/// client authenticates to agents with a token from the masters, not with the user's credentials.
+/// The cause may therefore be the masters' configuration, which the agent's own message cannot
+/// explain.
 fn agent_auth_hint(server: ServerKind, code: u16) -> &'static str {
     match (server, code) {
         (ServerKind::Agent, 401) => {
@@ -401,7 +405,8 @@ impl OperatorError {
         matches!(self, OperatorError::Refused { code: 401, .. })
     }
 
-    /// Returns whether the connection failed or the server is temporarily unavailable. The call may then succeed later.
+    /// Returns whether the connection failed or the server is temporarily unavailable. The call may
+    /// then succeed later.
     pub fn is_lost(&self) -> bool {
         match self {
             OperatorError::Lost { .. } => true,

@@ -38,13 +38,13 @@ pub use crate::executor::events::ExecutorEvents;
 /// Capacity of the queue of calls to the connection task. A caller waits while the queue is full.
 const COMMAND_QUEUE: usize = 256;
 
-/// Capacity of the queue of events that the application has not read yet. If the queue overflows, the SDK disconnects
-/// instead of buffering more. After the reconnection, the agent reports any task whose launch event was lost as
-/// dropped.
+/// Capacity of the queue of events that the application has not read yet. If the queue overflows,
+/// the SDK disconnects instead of buffering more. After the reconnection, the agent reports any
+/// task whose launch event was lost as dropped.
 const EVENT_QUEUE: usize = 8192;
 
-/// Default for how long the first subscription is retried. Retries are needed because an agent that is busy with other
-/// executors may not accept it at once.
+/// Default for how long the first subscription is retried. Retries are needed because an agent that
+/// is busy with other executors may not accept it at once.
 const START_TIMEOUT: Duration = Duration::from_secs(15);
 
 const FIRST_PAUSE: Duration = Duration::from_millis(50);

@@ -83,11 +83,12 @@ impl Framework {
         self
     }
 
-    /// Asks only for offers to `role` that cover `demand`, not counting its ports. Each call adds an alternative.
+    /// Asks only for offers to `role` that cover `demand`, not counting its ports. Each call adds
+    /// an alternative.
     ///
-    /// Unless the framework uses [`Calls::demand`](crate::Calls::demand), the minimum also counts as a demand that may
-    /// preempt. Call [`suppress`](crate::Calls::suppress) before launching the last task, or the master makes room for a
-    /// further task.
+    /// Unless the framework uses [`Calls::demand`](crate::Calls::demand), the minimum also counts
+    /// as a demand that may preempt. Call [`suppress`](crate::Calls::suppress) before launching the
+    /// last task, or the master makes room for a further task.
     pub fn min_offer(mut self, role: impl Into<String>, demand: Demand) -> Self {
         let quantities = demand.scalars();
         let filters = self.info.offer_filters.entry(role.into()).or_default();
@@ -105,9 +106,10 @@ impl Framework {
         self
     }
 
-    /// Lets the framework's tasks run to completion without a scheduler. While the framework is disconnected, the
-    /// master acknowledges the status updates itself, and removes the framework when its last task has ended. Launch
-    /// all tasks first, then send this setting with [`update_framework`](crate::Calls::update_framework).
+    /// Lets the framework's tasks run to completion without a scheduler. While the framework is
+    /// disconnected, the master acknowledges the status updates itself, and removes the framework
+    /// when its last task has ended. Launch all tasks first, then send this setting with
+    /// [`update_framework`](crate::Calls::update_framework).
     pub fn unattended(self) -> Self {
         self.label(mezzo_types::UNATTENDED, "true")
     }

@@ -24,17 +24,19 @@ use crate::{CallError, Calls, Event, Events, OfferCapacity, SubscriptionEnd, Tas
 pub enum GangEvent {
     /// The master has placed all tasks of a gang. Their status updates follow.
     Placed(Vec<v1::TaskInfo>),
-    /// The master refused a gang as invalid or unauthorized. No task was placed, and the gang is not retried.
+    /// The master refused a gang as invalid or unauthorized. No task was placed, and the gang is
+    /// not retried.
     Refused(Vec<v1::TaskInfo>, CallError),
     /// Any other event. Offers and AVAILABILITY events are not passed on.
     Other(Event),
 }
 
-/// Places each submitted gang completely or not at all, in the order of submission. If a task of a gang ends in any state
-/// other than `TASK_FINISHED`, the gang's other tasks are killed. Submit independent tasks as gangs of one task.
+/// Places each submitted gang completely or not at all, in the order of submission. If a task of a
+/// gang ends in any state other than `TASK_FINISHED`, the gang's other tasks are killed. Submit
+/// independent tasks as gangs of one task.
 ///
-/// The framework needs the capability `OPTIMISTIC_OFFERS`, and must leave its offers to this type. Offers stay suppressed
-/// until three commits in a row have failed, and are held for at most 1 s.
+/// The framework needs the capability `OPTIMISTIC_OFFERS`, and must leave its offers to this type.
+/// Offers stay suppressed until three commits in a row have failed, and are held for at most 1 s.
 pub struct Gangs {
     calls: Calls,
     placer: Placer,
@@ -59,8 +61,9 @@ impl Gangs {
         self.submit_with(move |agents| spread(&tasks, agents));
     }
 
-    /// Queues a gang whose agents `place` chooses. For each attempt, `place` gets the unused resources of the agents in
-    /// the form of offers, in random order. It returns all tasks of the gang, or `None` if they do not fit.
+    /// Queues a gang whose agents `place` chooses. For each attempt, `place` gets the unused
+    /// resources of the agents in the form of offers, in random order. It returns all tasks of the
+    /// gang, or `None` if they do not fit.
     pub fn submit_with(
         &mut self,
         place: impl FnMut(&mut dyn Iterator<Item = &v1::Offer>) -> Option<Vec<v1::TaskInfo>>
@@ -70,8 +73,8 @@ impl Gangs {
         self.placer.submit(Box::new(place));
     }
 
-    /// Returns the next event. Use this method instead of [`Events::next`]: gangs make progress only while it is awaited.
-    /// Cancel-safe.
+    /// Returns the next event. Use this method instead of [`Events::next`]: gangs make progress
+    /// only while it is awaited. Cancel-safe.
     ///
     /// # Errors
     /// Returns [`SubscriptionEnd`] if the subscription has ended permanently.
@@ -106,7 +109,8 @@ impl Gangs {
     }
 }
 
-/// Gives each task an agent of its own while there are more agents, and then fills the agents in turn.
+/// Gives each task an agent of its own while there are more agents, and then fills the agents in
+/// turn.
 fn spread(
     tasks: &[Task],
     agents: &mut dyn Iterator<Item = &v1::Offer>,

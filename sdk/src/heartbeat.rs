@@ -7,13 +7,13 @@ use tokio::time::Instant;
 /// Number of missed heartbeats after which a stream counts as dead, as Mesos recommends.
 const MISSED_HEARTBEATS: u32 = 5;
 
-/// Longest heartbeat interval that the client uses. If a server announces a longer interval, this value applies
-/// instead.
+/// Longest heartbeat interval that the client uses. If a server announces a longer interval, this
+/// value applies instead.
 const LONGEST_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
-/// Detects that a server has stopped sending heartbeats on one stream. Some servers send no heartbeats and rely on gRPC
-/// keep-alive pings. The timeout therefore starts only once the server announces a heartbeat interval or sends a
-/// heartbeat.
+/// Detects that a server has stopped sending heartbeats on one stream. Some servers send no
+/// heartbeats and rely on gRPC keep-alive pings. The timeout therefore starts only once the server
+/// announces a heartbeat interval or sends a heartbeat.
 #[derive(Debug)]
 pub(crate) struct Watchdog {
     /// Heartbeat interval to assume if the server does not announce it.
@@ -27,8 +27,8 @@ impl Watchdog {
         Watchdog { default_interval, interval: None, deadline: None }
     }
 
-    /// Records the heartbeat interval that the server announced. `None` or zero disables the timeout until a heartbeat
-    /// arrives.
+    /// Records the heartbeat interval that the server announced. `None` or zero disables the
+    /// timeout until a heartbeat arrives.
     pub(crate) fn announced(&mut self, interval: Option<Duration>, now: Instant) {
         self.interval = interval.filter(|interval| !interval.is_zero());
         self.received(now);

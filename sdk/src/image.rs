@@ -17,7 +17,8 @@ use crate::v1::volume::source::{DockerVolume, SandboxPath, sandbox_path};
 pub struct Image(DockerInfo);
 
 impl Image {
-    /// Names an image in a registry, such as `nginx:1.27`, or on the agent, such as `oci:/srv/images/app:v1`.
+    /// Names an image in a registry, such as `nginx:1.27`, or on the agent, such as
+    /// `oci:/srv/images/app:v1`.
     pub fn named(name: impl Into<String>) -> Self {
         Image(DockerInfo { image: name.into(), ..DockerInfo::default() })
     }
@@ -39,8 +40,8 @@ impl Image {
         self.option("read-only", "true")
     }
 
-    /// Adds a long option of `docker run`, without its dashes, such as `("shm-size", "1g")`. The master refuses a task with
-    /// an unsupported option.
+    /// Adds a long option of `docker run`, without its dashes, such as `("shm-size", "1g")`. The
+    /// master refuses a task with an unsupported option.
     pub fn option(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         self.0.parameters.push(v1::Parameter { key: name.into(), value: value.into() });
         self
@@ -51,22 +52,24 @@ impl Image {
     }
 }
 
-/// A file or directory to mount in a task. It is writable unless [`read_only`](Self::read_only) is called.
+/// A file or directory to mount in a task. It is writable unless [`read_only`](Self::read_only) is
+/// called.
 ///
 /// A relative `target` is in the task's sandbox. An absolute `target` needs an [`Image`].
 #[derive(Debug, Clone, PartialEq)]
 pub struct Volume(v1::Volume);
 
 impl Volume {
-    /// Mounts the file or directory `source` at `target`. An absolute `source` is a path on the agent's host, and the
-    /// agent's `--allowed-host-paths` must allow it. A relative `source` is a path in the task's sandbox, such as a
-    /// fetched file or a persistent volume.
+    /// Mounts the file or directory `source` at `target`. An absolute `source` is a path on the
+    /// agent's host, and the agent's `--allowed-host-paths` must allow it. A relative `source` is a
+    /// path in the task's sandbox, such as a fetched file or a persistent volume.
     pub fn path(source: impl Into<String>, target: impl Into<String>) -> Self {
         Volume(v1::Volume { host_path: Some(source.into()), ..writable(target) })
     }
 
-    /// Mounts the relative path `source` of the [pod](crate::Pod)'s sandbox, which all its tasks can share. It is the path
-    /// of a persistent volume of the pod, or a directory that is created at its first use.
+    /// Mounts the relative path `source` of the [pod](crate::Pod)'s sandbox, which all its tasks
+    /// can share. It is the path of a persistent volume of the pod, or a directory that is created
+    /// at its first use.
     pub fn pod(source: impl Into<String>, target: impl Into<String>) -> Self {
         let path =
             SandboxPath { r#type: Some(sandbox_path::Type::Parent as i32), path: source.into() };
@@ -78,13 +81,15 @@ impl Volume {
         Volume(v1::Volume { source: Some(source), ..writable(target) })
     }
 
-    /// Mounts a directory that the agent keeps under `name` for the task's role. It is created at its first use.
+    /// Mounts a directory that the agent keeps under `name` for the task's role. It is created at
+    /// its first use.
     pub fn named(name: impl Into<String>, target: impl Into<String>) -> Self {
         Volume::of_driver(DockerVolume { name: name.into(), ..Default::default() }, target.into())
     }
 
-    /// Mounts the role's volume `name` of a Docker volume plugin. The agent's `--volume-drivers` must grant the driver.
-    /// The framework must ensure that the volume has no more writers than it tolerates.
+    /// Mounts the role's volume `name` of a Docker volume plugin. The agent's `--volume-drivers`
+    /// must grant the driver. The framework must ensure that the volume has no more writers than it
+    /// tolerates.
     pub fn external(
         driver: impl Into<String>,
         name: impl Into<String>,
@@ -119,13 +124,14 @@ impl Volume {
         Volume(v1::Volume { image: Some(image), ..writable(target) })
     }
 
-    /// Provides `content` as a read-only file that exists only in the task's memory. By default every user of an image
-    /// can read the file; without an image, only the task's user can.
+    /// Provides `content` as a read-only file that exists only in the task's memory. By default
+    /// every user of an image can read the file; without an image, only the task's user can.
     pub fn file(content: Secret, target: impl Into<String>) -> Self {
         Volume::in_memory(v1::volume::source::Type::Secret, content, target.into())
     }
 
-    /// Like [`file`](Self::file), but the agent replaces each `{{ NAME }}` by the task's environment variable.
+    /// Like [`file`](Self::file), but the agent replaces each `{{ NAME }}` by the task's
+    /// environment variable.
     pub fn template(content: Secret, target: impl Into<String>) -> Self {
         Volume::in_memory(v1::volume::source::Type::Template, content, target.into())
     }

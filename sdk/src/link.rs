@@ -60,7 +60,8 @@ impl<A: Api> Incoming<A> {
     }
 }
 
-/// The reason why a subscription's connection ended. Reconnecting may succeed, except after `Fatal`.
+/// The reason why a subscription's connection ended. Reconnecting may succeed, except after
+/// `Fatal`.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LinkError {
     #[error("the {0} closed the stream")]

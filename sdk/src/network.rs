@@ -99,8 +99,8 @@ impl NetworkSettings {
         self.ports.iter().filter(|port| port.host.is_none()).count()
     }
 
-    /// Assigns host ports from the `allocated` ports. If there are too few, a mapping gets port 0, which the master
-    /// refuses.
+    /// Assigns host ports from the `allocated` ports. If there are too few, a mapping gets port 0,
+    /// which the master refuses.
     pub(crate) fn mappings(&self, allocated: &[u64]) -> Vec<PortMapping> {
         let fixed = self.fixed_ports();
         let allocated = allocated.iter().filter_map(|&port| u16::try_from(port).ok());
@@ -127,7 +127,8 @@ impl NetworkSettings {
             };
             docker.port_mappings.extend(port_mappings.drain(..).map(convert));
             match name {
-                // Only a `NetworkInfo` carries these settings to the master, which checks that the network has them.
+                // Only a `NetworkInfo` carries these settings to the master, which checks that the
+                // network has them.
                 _ if self.has_cluster_settings() => docker.set_network(Network::User),
                 HOST_NETWORK => return docker.set_network(Network::Host),
                 NO_NETWORK => return docker.set_network(Network::None),

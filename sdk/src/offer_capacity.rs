@@ -8,8 +8,8 @@ use crate::task::Task;
 use crate::v1;
 use crate::v1::offer::operation::LaunchGroup;
 
-/// The ranges from which a task gets the ports that it does not name, in order of preference. Low ports come last,
-/// because other tasks and programs ask for them by number.
+/// The ranges from which a task gets the ports that it does not name, in order of preference. Low
+/// ports come last, because other tasks and programs ask for them by number.
 const UNNAMED_PORTS: [(u64, u64); 2] = [(31000, u64::MAX), (0, 30999)];
 
 /// The remaining resources of an offer, as tasks are placed on it.
@@ -23,9 +23,9 @@ pub struct OfferCapacity {
 }
 
 impl OfferCapacity {
-    /// Starts with all the offer's resources. Revocable and shared resources, persistent volumes, disks with a source, and
-    /// resources of resource providers go only to tasks that ask for them with [`Task::resource`] or
-    /// [`Task::revocable`].
+    /// Starts with all the offer's resources. Revocable and shared resources, persistent volumes,
+    /// disks with a source, and resources of resource providers go only to tasks that ask for them
+    /// with [`Task::resource`] or [`Task::revocable`].
     pub fn of(offer: &v1::Offer) -> Self {
         let (remaining, special) = offer.resources.iter().cloned().partition(is_plain);
         OfferCapacity {
@@ -36,9 +36,9 @@ impl OfferCapacity {
         }
     }
 
-    /// Places `task` on the offer: subtracts its resources from the remaining capacity, and returns a `TaskInfo` to
-    /// launch on the offer's agent. Uses reserved resources first. Returns `None` and changes nothing if the task does
-    /// not fit.
+    /// Places `task` on the offer: subtracts its resources from the remaining capacity, and returns
+    /// a `TaskInfo` to launch on the offer's agent. Uses reserved resources first. Returns `None`
+    /// and changes nothing if the task does not fit.
     pub fn fit(&mut self, task: &Task) -> Option<v1::TaskInfo> {
         if task.volume_drivers().any(|driver| !self.volume_drivers.contains(driver)) {
             return None;
@@ -73,8 +73,9 @@ impl OfferCapacity {
         Some(task.on(self.agent_id.clone(), taken))
     }
 
-    /// Places a new pod with all its tasks, for [`Calls::launch_group`](crate::Calls::launch_group). Returns `None` and
-    /// changes nothing if they do not fit.
+    /// Places a new pod with all its tasks, for
+    /// [`Calls::launch_group`](crate::Calls::launch_group). Returns `None` and changes nothing if
+    /// they do not fit.
     pub fn fit_pod(&mut self, pod: &Pod) -> Option<LaunchGroup> {
         let mut rest = self.clone();
         let executor = pod.executor(rest.fit(&pod.request)?.resources);
@@ -83,8 +84,9 @@ impl OfferCapacity {
         Some(group)
     }
 
-    /// Places a further group of tasks in a running pod. `executor` comes from the pod's first launch, and the offer's
-    /// `executor_ids` should name it. Returns `None` and changes nothing unless all tasks fit.
+    /// Places a further group of tasks in a running pod. `executor` comes from the pod's first
+    /// launch, and the offer's `executor_ids` should name it. Returns `None` and changes nothing
+    /// unless all tasks fit.
     pub fn fit_group(
         &mut self,
         executor: &v1::ExecutorInfo,
@@ -147,8 +149,8 @@ fn positions_reserved_first(remaining: &[v1::Resource], name: &str) -> Vec<usize
     positions
 }
 
-/// Subtracts `wanted` from the matching resource in `remaining`. A resource matches if its amount is
-/// sufficient and it equals `wanted` in everything but the amount and the allocation info.
+/// Subtracts `wanted` from the matching resource in `remaining`. A resource matches if its amount
+/// is sufficient and it equals `wanted` in everything but the amount and the allocation info.
 fn take_matching(remaining: &mut [v1::Resource], wanted: &v1::Resource) -> Option<v1::Resource> {
     let is_same = |offered: &&mut v1::Resource| {
         let like_offered = v1::Resource {

@@ -31,7 +31,8 @@ pub fn launch_group(
     }
 }
 
-/// Reserves resources. `resources` must already contain the new reservation; add it with [`crate::resource::reserved`].
+/// Reserves resources. `resources` must already contain the new reservation; add it with
+/// [`crate::resource::reserved`].
 pub fn reserve(resources: impl IntoIterator<Item = v1::Resource>) -> Operation {
     Operation {
         reserve: Some(Reserve { source: Vec::new(), resources: resources.into_iter().collect() }),
@@ -54,8 +55,8 @@ pub fn reserve_from(
     }
 }
 
-/// Unreserves resources. If they have a stack of refined reservations, removes only the last reservation. Pass the
-/// resources with their current reservations.
+/// Unreserves resources. If they have a stack of refined reservations, removes only the last
+/// reservation. Pass the resources with their current reservations.
 pub fn unreserve(resources: impl IntoIterator<Item = v1::Resource>) -> Operation {
     Operation {
         unreserve: Some(Unreserve { resources: resources.into_iter().collect() }),

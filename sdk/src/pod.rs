@@ -4,9 +4,11 @@ use crate::network::Port;
 use crate::task::Task;
 use crate::v1;
 
-/// Tasks that share a network and volumes, to be placed with [`OfferCapacity::fit_pod`](crate::OfferCapacity::fit_pod).
+/// Tasks that share a network and volumes, to be placed with
+/// [`OfferCapacity::fit_pod`](crate::OfferCapacity::fit_pod).
 ///
-/// The tasks form a group: if one task fails or is killed, the agent kills the rest. The pod ends with its last task.
+/// The tasks form a group: if one task fails or is killed, the agent kills the rest. The pod ends
+/// with its last task.
 ///
 /// ```
 /// use mezzo_sdk::{Image, Pod, Port, Task, Volume};
@@ -27,8 +29,8 @@ pub struct Pod {
 }
 
 impl Pod {
-    /// Creates a pod without tasks. `id` is its executor id, and follows the rules for task ids. The pod itself requests
-    /// the minimum of 0.01 CPUs and 32 MB of memory, and 32 MB of disk.
+    /// Creates a pod without tasks. `id` is its executor id, and follows the rules for task ids.
+    /// The pod itself requests the minimum of 0.01 CPUs and 32 MB of memory, and 32 MB of disk.
     pub fn new(id: impl Into<String>) -> Self {
         Pod { request: Task::command(id, "").cpus(0.01).mem(32.0).disk(32.0), tasks: Vec::new() }
     }
@@ -49,7 +51,8 @@ impl Pod {
         self
     }
 
-    /// Makes the pod and all its tasks [revocable](Task::revocable). The agent evicts a pod as a whole.
+    /// Makes the pod and all its tasks [revocable](Task::revocable). The agent evicts a pod as a
+    /// whole.
     pub fn revocable(self) -> Self {
         Pod {
             request: self.request.revocable(),
@@ -57,13 +60,14 @@ impl Pod {
         }
     }
 
-    /// Megabytes of disk: the limit for the pod's sandbox, which holds the [shared volumes](crate::Volume::pod).
+    /// Megabytes of disk: the limit for the pod's sandbox, which holds the [shared
+    /// volumes](crate::Volume::pod).
     pub fn disk(self, disk_mb: f64) -> Self {
         Pod { request: self.request.disk(disk_mb), ..self }
     }
 
-    /// Requests a specific resource. The tasks mount a [persistent volume](crate::resource::volume) of the pod with
-    /// [`Volume::pod`](crate::Volume::pod).
+    /// Requests a specific resource. The tasks mount a [persistent volume](crate::resource::volume)
+    /// of the pod with [`Volume::pod`](crate::Volume::pod).
     pub fn resource(self, resource: v1::Resource) -> Self {
         Pod { request: self.request.resource(resource), ..self }
     }
@@ -93,7 +97,8 @@ impl Pod {
         Pod { request: self.request.publish(port), ..self }
     }
 
-    /// Builds the `ExecutorInfo` that runs this pod with exactly `resources`, not counting those of its tasks.
+    /// Builds the `ExecutorInfo` that runs this pod with exactly `resources`, not counting those of
+    /// its tasks.
     pub fn executor(&self, resources: Vec<v1::Resource>) -> v1::ExecutorInfo {
         let v1::TaskInfo { resources, container, .. } =
             self.request.on(v1::AgentId::default(), resources);

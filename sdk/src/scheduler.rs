@@ -13,8 +13,9 @@
 //! immediately. Calls that were in flight have an unknown outcome; use [`Events::reconcile`] to
 //! find out.
 //!
-//! If another scheduler has taken the framework over in the meantime, the master refuses the resubscription with
-//! "Framework failed over". That needs gRPC or protobuf, because Mesos' JSON has no field for the scheduler's generation.
+//! If another scheduler has taken the framework over in the meantime, the master refuses the
+//! resubscription with "Framework failed over". That needs gRPC or protobuf, because Mesos' JSON
+//! has no field for the scheduler's generation.
 
 mod api;
 pub(crate) mod calls;
@@ -50,17 +51,17 @@ pub use crate::scheduler::events::Events;
 /// Capacity of the queue of calls to the connection task. A caller waits while the queue is full.
 const COMMAND_QUEUE: usize = 256;
 
-/// Default capacity of the queue of events that the application has not read yet; 8192 status updates take about 4 MiB.
-/// If the queue overflows, the SDK disconnects instead of buffering more. The missed updates arrive after the
-/// reconnection, because unacknowledged updates are resent.
+/// Default capacity of the queue of events that the application has not read yet; 8192 status
+/// updates take about 4 MiB. If the queue overflows, the SDK disconnects instead of buffering more.
+/// The missed updates arrive after the reconnection, because unacknowledged updates are resent.
 const EVENT_QUEUE: usize = 8192;
 
 /// Selects how status updates are acknowledged. The agent resends an update until it is
 /// acknowledged, and holds back later updates of the same task.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Acknowledgement {
-    /// The SDK acknowledges an update when the application calls [`Events::next`] again. If the application crashes while
-    /// it handles an update, the update is delivered again.
+    /// The SDK acknowledges an update when the application calls [`Events::next`] again. If the
+    /// application crashes while it handles an update, the update is delivered again.
     #[default]
     Automatic,
     /// The application calls [`Calls::acknowledge`], for instance after storing the status.
@@ -161,15 +162,17 @@ impl Scheduler {
         self
     }
 
-    /// Asks for [`Event::AgentConditions`], without the other effects of the capability `AGENT_CONDITIONS`.
+    /// Asks for [`Event::AgentConditions`], without the other effects of the capability
+    /// `AGENT_CONDITIONS`.
     pub fn watch_agent_conditions(mut self) -> Self {
         self.watches_agent_conditions = true;
         self
     }
 
-    /// Ties the subscription to a lease. The master ends the subscription when the lease ends, so a scheduler that was
-    /// paused cannot take the framework back from its successor. [`Transport::HttpJson`] is replaced by
-    /// [`Transport::Http`], because Mesos' JSON has no field for the lease.
+    /// Ties the subscription to a lease. The master ends the subscription when the lease ends, so a
+    /// scheduler that was paused cannot take the framework back from its successor.
+    /// [`Transport::HttpJson`] is replaced by [`Transport::Http`], because Mesos' JSON has no field
+    /// for the lease.
     pub fn lease(mut self, lease: &Lease) -> Self {
         self.fence = Some(lease.fence());
         self.likely_leader = lease.master.last_leader();

@@ -5,8 +5,8 @@ use mezzo_access::SchedulerKind;
 use crate::v1::master::response::GetFrameworks;
 use crate::v1::master::response::get_frameworks::Framework;
 
-/// Returns the frameworks that have the best evidence of being the scheduler, so that a tenant or an agent cannot make
-/// the scheduler ambiguous by taking its name.
+/// Returns the frameworks that have the best evidence of being the scheduler, so that a tenant or
+/// an agent cannot make the scheduler ambiguous by taking its name.
 pub fn scheduler_candidates<'a>(
     kind: &SchedulerKind,
     all: &'a GetFrameworks,

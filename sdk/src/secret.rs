@@ -19,8 +19,9 @@ impl Secret {
         })
     }
 
-    /// Creates a reference, `NAME` or `NAME@VERSION`, to a [stored secret](crate::Master::set_secret) of the task's
-    /// role. The agent looks up other names, as `name` or `name/key`, in its `--secrets`.
+    /// Creates a reference, `NAME` or `NAME@VERSION`, to a [stored
+    /// secret](crate::Master::set_secret) of the task's role. The agent looks up other names, as
+    /// `name` or `name/key`, in its `--secrets`.
     pub fn named(name: &str) -> Self {
         let name = name.strip_prefix('/').unwrap_or(name);
         let (name, key) = match name.split_once('/') {

@@ -1,6 +1,7 @@
 //! The state that the masters keep for a scheduler: keys, a lease and DNS names.
 //!
-//! Each copy of a scheduler joins an [`Election`]. The winner gets the [`Lease`], reads its keys and subscribes.
+//! Each copy of a scheduler joins an [`Election`]. The winner gets the [`Lease`], reads its keys
+//! and subscribes.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {

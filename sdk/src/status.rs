@@ -8,7 +8,8 @@ pub fn state_name(number: i32) -> &'static str {
     TaskState::try_from(number).unwrap_or(TaskState::TaskUnknown).as_str_name()
 }
 
-/// Returns whether the task had to make room for another task, because it was revocable or its role is preemptible.
+/// Returns whether the task had to make room for another task, because it was revocable or its role
+/// is preemptible.
 pub fn was_evicted(status: &TaskStatus) -> bool {
     status.reason() == Reason::ContainerPreempted
 }
@@ -33,7 +34,8 @@ impl ProcessExit {
         termination.exit_code.and_then(|code| u8::try_from(code).ok()).map(ProcessExit::Exited)
     }
 
-    /// Returns the exit code that a shell would report: the process's own code, or 128 plus the signal number.
+    /// Returns the exit code that a shell would report: the process's own code, or 128 plus the
+    /// signal number.
     pub fn shell_code(self) -> u8 {
         match self {
             ProcessExit::Exited(code) => code,

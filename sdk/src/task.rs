@@ -45,8 +45,8 @@ pub struct Task {
     network: NetworkSettings,
     /// Volumes to mount. Each file added with `secret_file` is a volume too.
     volumes: Vec<v1::Volume>,
-    /// Specific resources, such as reservations and persistent volumes, that the task needs in addition to its
-    /// `Demand`.
+    /// Specific resources, such as reservations and persistent volumes, that the task needs in
+    /// addition to its `Demand`.
     resources: Vec<v1::Resource>,
 }
 
@@ -92,7 +92,8 @@ impl Task {
         Demand { ports: self.demand.ports + self.network.unnamed_ports(), ..self.demand }
     }
 
-    /// Returns the particular host ports that the task needs in addition to its [`Demand`], in ascending order.
+    /// Returns the particular host ports that the task needs in addition to its [`Demand`], in
+    /// ascending order.
     pub fn fixed_ports(&self) -> impl Iterator<Item = u16> + use<> {
         self.network.fixed_ports().into_iter()
     }
@@ -117,7 +118,8 @@ impl Task {
     }
 
     /// Borrows the task's CPUs and memory from the resources that an agent lends. The agent may
-    /// [evict](crate::was_evicted) the task at any time. The framework needs the capability `REVOCABLE_RESOURCES`.
+    /// [evict](crate::was_evicted) the task at any time. The framework needs the capability
+    /// `REVOCABLE_RESOURCES`.
     pub fn revocable(mut self) -> Self {
         self.is_revocable = true;
         self
@@ -134,8 +136,8 @@ impl Task {
         self
     }
 
-    /// Megabytes of disk: the limit for the sandbox and the image's writable layer together. The default, 0, sets no
-    /// limit.
+    /// Megabytes of disk: the limit for the sandbox and the image's writable layer together. The
+    /// default, 0, sets no limit.
     pub fn disk(mut self, disk_mb: f64) -> Self {
         self.demand.disk_mb = disk_mb;
         self
@@ -177,14 +179,15 @@ impl Task {
         self
     }
 
-    /// Runs the task in a container image. Without [`shell`](Self::shell) or [`argv`](Self::argv), the task runs the
-    /// image's own command.
+    /// Runs the task in a container image. Without [`shell`](Self::shell) or [`argv`](Self::argv),
+    /// the task runs the image's own command.
     pub fn image(mut self, image: Image) -> Self {
         self.image = Some(image);
         self
     }
 
-    /// Runs the task in a terminal. A [session](crate::Agent::session) can attach to it. All output goes to `stdout`.
+    /// Runs the task in a terminal. A [session](crate::Agent::session) can attach to it. All output
+    /// goes to `stdout`.
     pub fn terminal(mut self, size: v1::tty_info::WindowSize) -> Self {
         self.terminal = Some(v1::TtyInfo { window_size: Some(size) });
         self
@@ -196,20 +199,23 @@ impl Task {
         self
     }
 
-    /// Sets the network: `host` (the default), `none`, `bridge`, `cluster`, or the name of a CNI network.
+    /// Sets the network: `host` (the default), `none`, `bridge`, `cluster`, or the name of a CNI
+    /// network.
     pub fn network(mut self, name: impl Into<String>) -> Self {
         self.network.name = Some(name.into());
         self
     }
 
-    /// Adds a role whose tasks may connect. Other roles then cannot, including the task's own role. Without
-    /// [`network`](Self::network), the task joins `cluster`; the master refuses other networks.
+    /// Adds a role whose tasks may connect. Other roles then cannot, including the task's own role.
+    /// Without [`network`](Self::network), the task joins `cluster`; the master refuses other
+    /// networks.
     pub fn allow_from(mut self, role: impl Into<String>) -> Self {
         self.network.allow_from.get_or_insert_default().roles.push(role.into());
         self
     }
 
-    /// Like [`allow_from`](Self::allow_from), but lets all clients connect, whatever the cluster's default is.
+    /// Like [`allow_from`](Self::allow_from), but lets all clients connect, whatever the cluster's
+    /// default is.
     pub fn allow_from_all(mut self) -> Self {
         self.network.allow_from.get_or_insert_default().all = Some(true);
         self
@@ -222,8 +228,8 @@ impl Task {
         self
     }
 
-    /// Maps a host port to a port of the task, and requests that host port. Without [`network`](Self::network), the task
-    /// joins the bridge.
+    /// Maps a host port to a port of the task, and requests that host port. Without
+    /// [`network`](Self::network), the task joins the bridge.
     pub fn publish(mut self, port: Port) -> Self {
         self.network.ports.push(port);
         self
@@ -256,9 +262,9 @@ impl Task {
         self
     }
 
-    /// Requests a specific scalar resource in addition to the task's `Demand`: a [reserved](crate::resource::reserved)
-    /// resource or a [persistent volume](crate::resource::volume). The task fits only offers that contain that
-    /// resource.
+    /// Requests a specific scalar resource in addition to the task's `Demand`: a
+    /// [reserved](crate::resource::reserved) resource or a [persistent
+    /// volume](crate::resource::volume). The task fits only offers that contain that resource.
     pub fn resource(mut self, resource: v1::Resource) -> Self {
         self.resources.push(resource);
         self
@@ -303,8 +309,8 @@ impl Task {
         self
     }
 
-    /// Adds a file to fetch into the sandbox before the task starts: a path on the agent or an HTTP(S) URL. Archives are
-    /// unpacked.
+    /// Adds a file to fetch into the sandbox before the task starts: a path on the agent or an
+    /// HTTP(S) URL. Archives are unpacked.
     pub fn uri(self, value: impl Into<String>) -> Self {
         self.fetch(v1::command_info::Uri { value: value.into(), ..Default::default() })
     }
@@ -339,8 +345,8 @@ impl Task {
         self
     }
 
-    /// Builds the `TaskInfo` that runs this task on the given agent with exactly `resources`. To take the resources
-    /// from an offer instead, use [`crate::OfferCapacity::fit`].
+    /// Builds the `TaskInfo` that runs this task on the given agent with exactly `resources`. To
+    /// take the resources from an offer instead, use [`crate::OfferCapacity::fit`].
     pub fn on(&self, agent_id: v1::AgentId, resources: Vec<v1::Resource>) -> v1::TaskInfo {
         let host_ports = ports_of(&resources);
         let mappings = self.network.mappings(&host_ports);
@@ -374,8 +380,9 @@ impl Task {
 
     fn command_message(&self) -> v1::CommandInfo {
         let mut command = self.command.clone();
-        // `Task::argv` stores the program both in `value` and in `arguments[0]`. For a task with an image, the agent
-        // passes both fields to the entrypoint. Clear `value`, so that the program does not appear twice.
+        // `Task::argv` stores the program both in `value` and in `arguments[0]`. For a task with an
+        // image, the agent passes both fields to the entrypoint. Clear `value`, so that the program
+        // does not appear twice.
         if self.image.is_some() && command.shell != Some(true) {
             (command.shell, command.value) = (Some(false), None);
         }

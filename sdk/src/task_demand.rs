@@ -6,8 +6,9 @@ use crate::v1::{self, scheduler};
 use crate::{Demand, Task};
 
 impl Task {
-    /// Describes this task for [`Calls::demand`](crate::Calls::demand), without the resources that were added with
-    /// [`resource`](Self::resource). With `preempt`, the master may evict tasks of preemptible roles for this task.
+    /// Describes this task for [`Calls::demand`](crate::Calls::demand), without the resources that
+    /// were added with [`resource`](Self::resource). With `preempt`, the master may evict tasks of
+    /// preemptible roles for this task.
     pub fn waiting(&self, preempt: bool) -> scheduler::Demand {
         let ports = Vec::from_iter(self.fixed_ports().map(u32::from));
         let demand = self.demand();

@@ -2,7 +2,8 @@
 
 use crate::{resource, v1};
 
-/// The values that a resize changes. They are absolute, and values that are not set stay as they are.
+/// The values that a resize changes. They are absolute, and values that are not set stay as they
+/// are.
 ///
 /// ```
 /// let size = mezzo_sdk::TaskSize::new().cpus(2.0).mem(1024.0).cpu_limit(f64::INFINITY);

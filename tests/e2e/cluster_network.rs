@@ -1,4 +1,5 @@
-//! The cluster network, on machines that `mezzo cluster` has set up. Client and server never share a machine.
+//! The cluster network, on machines that `mezzo cluster` has set up. Client and server never share
+//! a machine.
 //!
 //! - `testbed`: the machines and the servers
 //! - `client`: a task that runs the test's scripts
@@ -66,7 +67,8 @@ fn stable_address_and_policy_survive_updates_and_killed_daemons() -> Result<()> 
     })
 }
 
-/// Fails if `outsider` can connect to this `port` of a `task` of `mezzo ps`, even with a route through its machine.
+/// Fails if `outsider` can connect to this `port` of a `task` of `mezzo ps`, even with a route
+/// through its machine.
 pub(crate) fn check_is_private(outsider: &Machine, task: &Value, port: u16) -> Result<()> {
     let address = address_of(task)?;
     let agent = task["agent"].as_str().context("the task has no agent")?.parse()?;

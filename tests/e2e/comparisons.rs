@@ -1,7 +1,8 @@
 //! Runs real servers on Mezzo and on Podman, and compares their behavior.
 //!
-//! The images are built from Debian's packages by the recipes in `comparisons/images`, and are cached in the target
-//! directory. Each test also states the expected result, so that it cannot pass because both engines fail.
+//! The images are built from Debian's packages by the recipes in `comparisons/images`, and are
+//! cached in the target directory. Each test also states the expected result, so that it cannot
+//! pass because both engines fail.
 
 pub(crate) mod engine;
 

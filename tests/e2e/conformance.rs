@@ -7,8 +7,8 @@
 //! | `records` | The records that the daemons store, byte for byte |
 //! | `pymesos` | A client from PyPI and its traffic with the daemons (`transcript`, `wiretap`) |
 //!
-//! The tables and vectors are independent of Mezzo. They were made from Mesos' own `.proto` files with Google's
-//! protobuf for Python; see `tests/conformance/README.md`.
+//! The tables and vectors are independent of Mezzo. They were made from Mesos' own `.proto` files
+//! with Google's protobuf for Python; see `tests/conformance/README.md`.
 
 mod pymesos;
 mod records;

@@ -1,4 +1,5 @@
-//! `mezzo status`, `mezzo doctor`, and the checks of daemons at their start. Each test causes a real fault.
+//! `mezzo status`, `mezzo doctor`, and the checks of daemons at their start. Each test causes a
+//! real fault.
 
 mod connections;
 mod host;

@@ -1,4 +1,5 @@
-//! The suite `drivers`: Mesos' original scheduler driver and the programs of mesos-go, all unmodified.
+//! The suite `drivers`: Mesos' original scheduler driver and the programs of mesos-go, all
+//! unmodified.
 
 mod driver;
 pub(crate) mod mesos_go;

@@ -79,7 +79,8 @@ impl<'a> Curl<'a> {
     }
 }
 
-/// Returns the URLs of the metrics of the master and both schedulers on each of `masters`, and of the agent.
+/// Returns the URLs of the metrics of the master and both schedulers on each of `masters`, and of
+/// the agent.
 fn metrics_urls(masters: &[&Machine], agent: &Machine) -> Vec<String> {
     let paths = ["5050/metrics", "8080/metrics/prometheus", "8090/metrics/prometheus"];
     let urls = masters.iter().flat_map(|master| paths.map(|path| url(master, path)));

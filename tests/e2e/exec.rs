@@ -1,4 +1,5 @@
-//! The commands that work inside a running task: `exec`, `attach`, `run -it`, `debug`, `cp` and `port-forward`.
+//! The commands that work inside a running task: `exec`, `attach`, `run -it`, `debug`, `cp` and
+//! `port-forward`.
 
 mod commands;
 mod losses;

@@ -10,7 +10,8 @@ use anyhow::{Context, Result, ensure};
 use mezzo_tests_harness::{Machine, Site, SiteOptions, retry};
 use nix::sys::signal::{Signal, kill};
 
-/// Longer than the detection of a lost machine, and shorter than the 15 s after which a silent daemon is suspect.
+/// Longer than the detection of a lost machine, and shorter than the 15 s after which a silent
+/// daemon is suspect.
 const PAUSE: Duration = Duration::from_secs(10);
 /// Longer than any suspicion takes, and shorter than the 75 s after which an agent is unreachable.
 const FAULT: Duration = Duration::from_secs(30);
@@ -116,7 +117,8 @@ fn repeated_partitions_add_one_spare_and_run_nothing_else_twice() -> Result<()> 
     })
 }
 
-/// Injects `fault` under steady requests. No request may fail, and the original instances must keep their processes.
+/// Injects `fault` under steady requests. No request may fail, and the original instances must keep
+/// their processes.
 fn check_harmless(site: &mut Site, fault: impl FnOnce(&mut Site) -> Result<()>) -> Result<()> {
     site.deploy(Site::SERVER)?;
     let visitors = site.visit(&site.masters)?;

@@ -208,8 +208,8 @@ impl Probe {
             self.has_declined |= placed.is_empty();
             match self.calls.launch(offer, placed).await {
                 Ok(()) => {}
-                // The offer came from a master that has since exited. A retry is safe, because no test stops a master
-                // during a call.
+                // The offer came from a master that has since exited. A retry is safe, because no
+                // test stops a master during a call.
                 Err(CallError::Disconnected { .. }) => drop(self.waiting.splice(0..0, tasks)),
                 Err(error) => panic!("the master did not accept the call: {error}"),
             }
@@ -269,8 +269,8 @@ impl Probe {
     }
 }
 
-/// Handles the events of both frameworks until both tasks run. Otherwise one framework could hold the offer that the
-/// other needs.
+/// Handles the events of both frameworks until both tasks run. Otherwise one framework could hold
+/// the offer that the other needs.
 pub(crate) async fn until_both_run(first: (&mut Probe, &str), second: (&mut Probe, &str)) {
     async fn until(
         probe: &mut Probe,

@@ -1,4 +1,5 @@
-//! The certificates of routes in a joined cluster. The suite `router` has the tests of failovers and renewals.
+//! The certificates of routes in a joined cluster. The suite `router` has the tests of failovers
+//! and renewals.
 
 pub mod pebble;
 
@@ -33,7 +34,8 @@ pub fn printed(user: &Machine, command: &str) -> Result<String> {
     Ok(String::from_utf8([output.stdout, output.stderr].concat())?)
 }
 
-/// Checks that only the router's file on a master's machine has the private key, and that an administrator cannot get it.
+/// Checks that only the router's file on a master's machine has the private key, and that an
+/// administrator cannot get it.
 pub fn assert_key_is_private(master: &Machine) -> Result<()> {
     let file = master.directory().join("router/routes.json");
     let key = retry("the router to store the key", || {

@@ -1,5 +1,5 @@
-//! Tasks in container images, with a real registry. The master runs with `--root-submissions` disabled, unless a test
-//! enables it.
+//! Tasks in container images, with a real registry. The master runs with `--root-submissions`
+//! disabled, unless a test enables it.
 
 mod appc;
 mod cgroups;
@@ -42,7 +42,8 @@ impl Fixture {
         Fixture { cluster, registry, busybox }
     }
 
-    /// Replaces the image that scripts run in. The arguments are those of [`Registry::push_busybox`].
+    /// Replaces the image that scripts run in. The arguments are those of
+    /// [`Registry::push_busybox`].
     fn with_image(self, script: &str, config: &[&str]) -> Fixture {
         let busybox = self
             .registry

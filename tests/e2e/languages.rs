@@ -1,4 +1,5 @@
-//! Frameworks in other languages: Mesos' Java drivers on `sdk/jni`, Spark, and the samples in `sdk/samples`.
+//! Frameworks in other languages: Mesos' Java drivers on `sdk/jni`, Spark, and the samples in
+//! `sdk/samples`.
 
 mod jni;
 mod samples;
@@ -13,7 +14,8 @@ use anyhow::{Result, ensure};
 use mezzo_tests_harness::{Cluster, Masters, Options, end_of, scaled_timeout};
 use nix::sys::signal::Signal;
 
-/// A framework's process, and an iterator over the lines that it prints. The process is killed on drop.
+/// A framework's process, and an iterator over the lines that it prints. The process is killed on
+/// drop.
 struct Program {
     child: Child,
     lines: Receiver<String>,

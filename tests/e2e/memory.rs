@@ -14,7 +14,8 @@ pub(crate) fn heap_kib(pid: i32) -> Option<u64> {
 
 #[test]
 fn idle_agent_releases_the_memory_of_its_start() -> Result<()> {
-    // The daemons inherit this setting. Huge pages would round their heaps up by more than the margin.
+    // The daemons inherit this setting. Huge pages would round their heaps up by more than the
+    // margin.
     nix::sys::prctl::set_thp_disable(true)?;
     let mut cluster = Cluster::start(Options::default())?;
     cluster.wait("the agent's heap to shrink to the size of the master's heap", |cluster| {

@@ -15,7 +15,8 @@ use serde_json::{Value, json};
 use crate::api::http::{HttpResponse, JSON, request_to};
 use crate::framework::{Probe, task};
 
-/// A cluster with the running task `parent`. Container ids are written with dots, and `P` stands for that task's id.
+/// A cluster with the running task `parent`. Container ids are written with dots, and `P` stands
+/// for that task's id.
 struct Fixture {
     probe: Probe,
     cluster: Cluster,

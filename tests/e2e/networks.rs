@@ -58,7 +58,8 @@ impl Fixture {
         assert_failed(&self.try_shell(flags, "true"), fragment);
     }
 
-    /// Starts an unprivileged web server on port 80 whose page is `name`. Returns its address once it answers.
+    /// Starts an unprivileged web server on port 80 whose page is `name`. Returns its address once
+    /// it answers.
     #[track_caller]
     fn serve(&self, name: &str, flags: &[&str]) -> String {
         let script = "printf $MESOS_TASK_ID >index.html; exec busybox httpd -f -p 80";

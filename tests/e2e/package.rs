@@ -1,5 +1,5 @@
-//! Builds, installs, starts, upgrades and removes the Debian package in a systemd container. A running task must
-//! survive every step.
+//! Builds, installs, starts, upgrades and removes the Debian package in a systemd container. A
+//! running task must survive every step.
 
 mod archive;
 mod cluster;
@@ -17,7 +17,8 @@ fn dist(revision: u32, output: &Path) -> PathBuf {
     run_dist(&["deb", &format!("--revision={revision}")], output, ".deb")
 }
 
-/// Runs `cargo xtask dist` in the dev profile, and returns the path of the file that ends in `suffix`.
+/// Runs `cargo xtask dist` in the dev profile, and returns the path of the file that ends in
+/// `suffix`.
 fn run_dist(arguments: &[&str], output: &Path, suffix: &str) -> PathBuf {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
@@ -138,7 +139,8 @@ fn task_survives_package_restart_upgrade_and_removal() {
 
     machine.run_ok(&["ldd", "/usr/lib/mezzo/libmezzo_jni.so"]);
 
-    // Start both services. `systemctl` must return only once the daemons are ready, so the checks below do not wait.
+    // Start both services. `systemctl` must return only once the daemons are ready, so the checks
+    // below do not wait.
     let defaults = "MEZZO_MASTER_OPTIONS=\"--root-submissions\"\n";
     machine.write("/etc/default/mezzo-master", defaults).expect("the write should succeed");
     let defaults = "MEZZO_AGENT_OPTIONS=\"--resources cpus:2;mem:512;disk:512\"\n";
@@ -164,8 +166,8 @@ fn task_survives_package_restart_upgrade_and_removal() {
         ["master:", "marathon:", "agent:"].iter().all(|name| report.contains(name)),
         "{report}"
     );
-    // Running a task as the user `mezzo` must fail. The agent trusts any local master that runs as that user, so such a
-    // task could pose as the master.
+    // Running a task as the user `mezzo` must fail. The agent trusts any local master that runs as
+    // that user, so such a task could pose as the master.
     let run = ["mezzo", "run", "--mem", "32", "--user", "mezzo", "--", "id"];
     assert!(!machine.run(&run).expect("nsenter should run").status.success());
     let sleeper = ["mezzo", "run", "--mem", "32", "--detach", "--name", "sleeper", "--"];
@@ -187,8 +189,8 @@ fn task_survives_package_restart_upgrade_and_removal() {
             "the task's cgroup should be outside the systemd unit: {unified}"
         );
     }
-    // The agent's `oom_score_adj` is -900 if the host allows systemd to set it. The launcher must inherit that value,
-    // but the task must not.
+    // The agent's `oom_score_adj` is -900 if the host allows systemd to set it. The launcher must
+    // inherit that value, but the task must not.
     let agent_score = read(format!("/proc/{}/oom_score_adj", property(&machine, AGENT, "MainPID")));
     assert_eq!(read(format!("/proc/{}/oom_score_adj", launcher.pid)), agent_score);
     assert_eq!(read(format!("/proc/{}/oom_score_adj", task.pid)), "0");
@@ -202,8 +204,8 @@ fn task_survives_package_restart_upgrade_and_removal() {
         wait_for_state(machine, "sleeper", "RUNNING");
     };
 
-    // The task must survive three kinds of agent restart: by `systemctl restart`, after the agent is killed, and by
-    // systemd's watchdog after the agent hangs.
+    // The task must survive three kinds of agent restart: by `systemctl restart`, after the agent
+    // is killed, and by systemd's watchdog after the agent hangs.
     machine.run_ok(&["systemctl", "restart", AGENT, MASTER]);
     assert_task_survived(&mut machine, "after a restart");
     let signal_and_await_restart = |machine: &mut Machine, signal: &str| {
@@ -236,7 +238,8 @@ fn task_survives_package_restart_upgrade_and_removal() {
     machine.run_ok(&["rm", "-r", &format!("/run/systemd/system/{AGENT}.d")]);
     machine.run_ok(&["systemctl", "daemon-reload"]);
 
-    // Upgrade the package. Master and agent must restart. The launcher must keep its PID but run the new binary.
+    // Upgrade the package. Master and agent must restart. The launcher must keep its PID but run
+    // the new binary.
     let before = property(&machine, AGENT, "MainPID");
     machine.run_ok(&["dpkg", "--install", "/root/second.deb"]);
     assert_ne!(property(&machine, AGENT, "MainPID"), before);
@@ -286,8 +289,8 @@ fn task_survives_package_restart_upgrade_and_removal() {
     machine.run_ok(&["systemctl", "start", MASTER, AGENT]);
     assert_task_survived(&mut machine, "after a removal");
 
-    // Send SIGUSR1, which tells the agent to leave the cluster. The agent must kill its tasks and exit, and systemd
-    // must not restart it.
+    // Send SIGUSR1, which tells the agent to leave the cluster. The agent must kill its tasks and
+    // exit, and systemd must not restart it.
     machine.run_ok(&["systemctl", "kill", "--kill-who=main", "--signal=USR1", AGENT]);
     machine
         .wait("the agent to leave", |machine| {

@@ -89,7 +89,8 @@ impl Plugin {
         log.lines().map_while(|line| serde_json::from_str(line).ok()).collect()
     }
 
-    /// Waits until the scripted plugin and the agent both have state for exactly `count` containers.
+    /// Waits until the scripted plugin and the agent both have state for exactly `count`
+    /// containers.
     fn wait_for_containers(&self, cluster: &Cluster, count: usize) {
         let directories = [
             self.socket.with_extension("state"),

@@ -104,7 +104,8 @@ async fn exceeded_memory_limit_ends_only_the_group_of_the_task() {
     let sidecar = member("sidecar", "trap 'exit 7' TERM; touch shared/trapped; sleep 1000 & wait")
         .check(Check::shell("touch shared/checked").delay(Duration::ZERO))
         .kill_grace(Duration::from_secs(600));
-    // The check runs only after the agent has seen the sidecar start. An earlier kill would have no grace period.
+    // The check runs only after the agent has seen the sidecar start. An earlier kill would have no
+    // grace period.
     let hog =
         "until ls shared/trapped shared/checked; do sleep 0.1; done; head -c 200M /dev/zero | tail";
     probe.launch_pod(Pod::new("p").task(sidecar).task(member("hog", hog)));

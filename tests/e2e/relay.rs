@@ -72,7 +72,8 @@ impl Secured {
             .expect("mezzo should run")
     }
 
-    /// Starts the only task. Returns the parameters that name its `stdout`, and the URL path that downloads a file of it.
+    /// Starts the only task. Returns the parameters that name its `stdout`, and the URL path that
+    /// downloads a file of it.
     fn run(&self, script: &str) -> (Value, impl Fn(&str) -> String + use<>) {
         succeeded(&self.mezzo(&["run", "--detach", "--name=task", "--", "sh", "-c", script]));
         let tasks = self.tab(0).curl("/tasks", &OPS).json();

@@ -12,14 +12,16 @@ use mezzo_tests_harness::{HttpsSite, JoinedCluster, Machine, Reply, http_request
 const HOST: &str = "web.example.org";
 const TCP_PORT: u16 = 10001;
 
-/// A machine with all daemons. Its app `web` is `router/app.py`, with a route for HTTPS and a route for TCP.
+/// A machine with all daemons. Its app `web` is `router/app.py`, with a route for HTTPS and a route
+/// for TCP.
 struct Fixture {
     machine: Machine,
     site: HttpsSite,
 }
 
 impl Fixture {
-    /// Runs `test` in the machine's network namespace. The daemons get these environment `variables`.
+    /// Runs `test` in the machine's network namespace. The daemons get these environment
+    /// `variables`.
     fn with(
         variables: &[(&str, &str)],
         test: impl FnOnce(&Fixture) -> Result<()> + Send,

@@ -1,4 +1,5 @@
-//! `mezzo cluster`, `mezzo users` and `mezzo login`, used as `docs/operations/cluster.md` describes.
+//! `mezzo cluster`, `mezzo users` and `mezzo login`, used as `docs/operations/cluster.md`
+//! describes.
 
 use std::fs;
 
@@ -22,7 +23,8 @@ fn printed_commands<const N: usize>(output: &str) -> Result<[Vec<&str>; N]> {
         .map_err(|_| anyhow!("expected {N} commands: {output}"))
 }
 
-/// Waits until `mezzo LIST` shows `count` rows whose state ends with `state`, and returns these rows.
+/// Waits until `mezzo LIST` shows `count` rows whose state ends with `state`, and returns these
+/// rows.
 fn wait_for(client: &Machine, list: &str, count: usize, state: &str) -> Result<Vec<Value>> {
     eventually(&format!("{count} times {state} in `mezzo {list}`"), || {
         let mut rows = client.rows(&[list]).ok()?;

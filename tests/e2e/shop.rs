@@ -1,8 +1,9 @@
-//! The suite `shop`: `examples/shop` writes orders into PostgreSQL, while a developer and an operator work on the cluster.
+//! The suite `shop`: `examples/shop` writes orders into PostgreSQL, while a developer and an
+//! operator work on the cluster.
 //!
-//! Each file in `steps` is a test that gets a new shop from [`run_step`], so each step can run alone. After the step,
-//! the shop must still take orders, and the database must contain every order that a customer saw confirmed.
-//! The database must also be closed to the laptop.
+//! Each file in `steps` is a test that gets a new shop from [`run_step`], so each step can run
+//! alone. After the step, the shop must still take orders, and the database must contain every
+//! order that a customer saw confirmed. The database must also be closed to the laptop.
 //!
 //! - `machines`: three masters, three agents and a laptop
 //! - `images`: the registry

@@ -16,8 +16,8 @@ mod workloads;
 use anyhow::Result;
 use mezzo_tests_harness::Machine;
 
-/// Runs a `mezzo` command, and returns its stdout. Spaces separate the arguments, and the text after ` -- ` is a shell
-/// script.
+/// Runs a `mezzo` command, and returns its stdout. Spaces separate the arguments, and the text
+/// after ` -- ` is a shell script.
 fn run(machine: &Machine, line: &str) -> Result<String> {
     let arguments = match line.split_once(" -- ") {
         Some((words, script)) => Vec::from_iter(words.split(' ').chain(["--", "sh", "-c", script])),

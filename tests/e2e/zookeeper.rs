@@ -1,4 +1,5 @@
-//! Masters and clients on real ZooKeeper ensembles of one or three servers. See `mezzo_tests_harness::zookeeper`.
+//! Masters and clients on real ZooKeeper ensembles of one or three servers. See
+//! `mezzo_tests_harness::zookeeper`.
 //!
 //! | Module | Covers |
 //! |---|---|
@@ -84,7 +85,8 @@ fn is_order(numbers: &'static [u8]) -> impl Fn(&AnnouncerStatus) -> bool {
     move |status| order(status) == Some(numbers.iter().map(|number| address(*number)).collect())
 }
 
-/// Returns a predicate that holds if ZooKeeper lists exactly `count` masters, with master `number` first.
+/// Returns a predicate that holds if ZooKeeper lists exactly `count` masters, with master `number`
+/// first.
 fn is_first_of(number: u8, count: usize) -> impl Fn(&AnnouncerStatus) -> bool {
     move |status| {
         order(status).is_some_and(|order| order.len() == count && order[0] == address(number))

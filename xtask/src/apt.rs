@@ -10,7 +10,8 @@ use nix::unistd::{AccessFlags, access};
 use crate::packages::Package;
 use crate::{cargo, host};
 
-/// Directory with replacements for the programs through which packages enable and start their services.
+/// Directory with replacements for the programs through which packages enable and start their
+/// services.
 const SERVICE_GUARDS: &str = "xtask/no-services";
 
 /// Returns whether this process can install packages, as root or through `sudo` without a password.
@@ -29,7 +30,8 @@ fn has_sudo_without_password() -> bool {
     host::succeeds("sudo", &["--non-interactive", "env", "true"])
 }
 
-/// Installs the missing packages. Without the permission to do so, names them all in one `apt-get` command.
+/// Installs the missing packages. Without the permission to do so, names them all in one `apt-get`
+/// command.
 ///
 /// # Errors
 /// When the installation fails, or when it is not permitted and a package in `required` is missing.
@@ -54,8 +56,8 @@ pub fn install(required: &[Package], optional: &[Package]) -> Result<()> {
         println!("Continuing without the missing packages. To install them, {advice}");
         return Ok(());
     }
-    // The package lists may be outdated, and a fresh image often has no lists. One broken source must not stop the
-    // installation from the other sources.
+    // The package lists may be outdated, and a fresh image often has no lists. One broken source
+    // must not stop the installation from the other sources.
     if let Err(error) = apt_get(&["update"]) {
         eprintln!("warning: {error:#}");
     }
@@ -78,8 +80,8 @@ fn manual_advice(names: &[&str]) -> String {
     if !host::on_path("apt-get") {
         return format!("run your system's equivalent of this command:\n\n    {command}\n");
     }
-    // The registry would listen on all addresses. An administrator must not use `SERVICE_GUARDS` against that, because
-    // root would run scripts that the owner of the checkout can change.
+    // The registry would listen on all addresses. An administrator must not use `SERVICE_GUARDS`
+    // against that, because root would run scripts that the owner of the checkout can change.
     if names.contains(&"docker-registry") {
         command.insert_str(0, "systemctl mask docker-registry   # keeps its service off\n    ");
     }
@@ -97,15 +99,16 @@ fn apt_get(arguments: &[&str]) -> Result<()> {
     command.args(["DEBIAN_FRONTEND=noninteractive", "NEEDRESTART_SUSPEND=1", "apt-get", "--quiet"]);
     // Another installation may hold apt's lock.
     command.args(["-o", "DPkg::Lock::Timeout=600"]);
-    // Unlike a `policy-rc.d`, a search path also keeps services disabled, and leaves nothing behind after Ctrl-C.
+    // Unlike a `policy-rc.d`, a search path also keeps services disabled, and leaves nothing behind
+    // after Ctrl-C.
     let guards = cargo::root().join(SERVICE_GUARDS);
     command.arg("-o").arg(format!("DPkg::Path={}:/usr/sbin:/usr/bin:/sbin:/bin", guards.display()));
     command.args(arguments);
     cargo::run(command)
 }
 
-/// Returns the path of a program. If the program is not on `PATH`, unpacks its Debian package in the target directory.
-/// Unlike an installation, unpacking needs no root.
+/// Returns the path of a program. If the program is not on `PATH`, unpacks its Debian package in
+/// the target directory. Unlike an installation, unpacking needs no root.
 ///
 /// # Errors
 /// When the package cannot be downloaded, or lacks the program.
@@ -118,7 +121,8 @@ pub fn find_or_unpack(program: &str, package: &str) -> Result<PathBuf> {
     if !path.exists() {
         std::fs::create_dir_all(&directory)
             .with_context(|| format!("cannot create {}", directory.display()))?;
-        // Keep apt from switching to its unprivileged user `_apt`, which cannot write below `target`.
+        // Keep apt from switching to its unprivileged user `_apt`, which cannot write below
+        // `target`.
         let script = format!(
             "apt-get --quiet -o APT::Sandbox::User=root download {package} && dpkg-deb --extract {package}_*.deb ."
         );

@@ -1,7 +1,7 @@
 //! `cargo xtask bench`: runs the benchmarks, stores their results and generates the results page.
 //!
-//! `docs/development/benchmarks.jsonl` holds the latest result of each benchmark. `benchmarks.md` beside it is
-//! generated from it.
+//! `docs/development/benchmarks.jsonl` holds the latest result of each benchmark. `benchmarks.md`
+//! beside it is generated from it.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -28,7 +28,8 @@ const STANDALONE: [&str; 2] = ["allocator", "log"];
 
 /// The Cargo profile of the Debian package.
 const RELEASE_PROFILE: &str = "release";
-/// The Cargo profile without link-time optimisation and debug information, which builds much faster.
+/// The Cargo profile without link-time optimisation and debug information, which builds much
+/// faster.
 const DEFAULT_PROFILE: &str = "optimized";
 
 #[derive(clap::Args)]
@@ -38,11 +39,12 @@ pub struct Options {
     /// Run fewer rounds and do not update docs/development/benchmarks.md
     #[arg(long)]
     quick: bool,
-    /// Build as for the Debian package, which takes much longer; needed to replace the results of a release build
+    /// Build as for the Debian package, which takes much longer; needed to replace the results of a
+    /// release build
     #[arg(long)]
     release: bool,
-    /// Only compare the cost per task with another build of `mezzo`, which needs its `mezzo-launcher` beside it;
-    /// for the benchmarks `launch` (the default) and `api/scale`
+    /// Only compare the cost per task with another build of `mezzo`, which needs its
+    /// `mezzo-launcher` beside it; for the benchmarks `launch` (the default) and `api/scale`
     #[arg(long, value_name = "PROGRAM", conflicts_with = "quick")]
     against: Option<PathBuf>,
     /// Also write the results to this file as JSON Lines
@@ -121,8 +123,8 @@ fn store_results(new: Vec<Value>) -> Result<()> {
     write(&cargo::root().join(PAGE), &page(results.iter()))
 }
 
-/// Returns the last result of each benchmark, sorted by name. Only a release build replaces the result of a release
-/// build.
+/// Returns the last result of each benchmark, sorted by name. Only a release build replaces the
+/// result of a release build.
 fn latest(results: impl IntoIterator<Item = Value>) -> Vec<Value> {
     let is_release = |result: &Value| result["profile"] == RELEASE_PROFILE;
     let mut latest = BTreeMap::new();

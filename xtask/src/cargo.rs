@@ -33,10 +33,11 @@ pub fn in_workspace(program: impl AsRef<OsStr>) -> Command {
         path.insert(0, node.into_os_string());
     }
     command.env("PATH", path.join(OsStr::new(":")));
-    // Remove two kinds of variables that the outer `cargo run` has set. The first kind describes the xtask crate. Some
-    // build scripts, such as ring's, read these variables. A plain `cargo build` does not set them, so alternating
-    // between it and xtask would rerun those scripts. The second kind points to the prebuilt RocksDB, which may have
-    // been replaced since cargo read `.cargo/config.toml`.
+    // Remove two kinds of variables that the outer `cargo run` has set. The first kind describes
+    // the xtask crate. Some build scripts, such as ring's, read these variables. A plain
+    // `cargo build` does not set them, so alternating between it and xtask would rerun those
+    // scripts. The second kind points to the prebuilt RocksDB, which may have been replaced since
+    // cargo read `.cargo/config.toml`.
     for (name, value) in std::env::vars_os() {
         let name_is = |test: fn(&str) -> bool| name.to_str().is_some_and(test);
         let is_library =
@@ -70,7 +71,8 @@ pub fn build_programs(cache: Cache) -> Result<()> {
 /// # Errors
 /// When the build fails.
 pub fn build_all(cache: Cache) -> Result<()> {
-    // `--all-targets` would also compile the targets with `test = false` a second time, as benchmarks.
+    // `--all-targets` would also compile the targets with `test = false` a second time, as
+    // benchmarks.
     let targets = ["--lib", "--bins", "--examples", "--tests"];
     build(&[&["build", "--profile=test", "--workspace"], &targets[..]].concat(), cache)
 }

@@ -10,7 +10,8 @@ use crate::cargo;
 const BASE_LIMIT_S: u64 = 20 * 60;
 const LIMIT_PER_FAULT_S: u64 = 10;
 
-/// Flags shared by `cargo xtask kills` and `cargo xtask outages`, which pass them on to their test programs.
+/// Flags shared by `cargo xtask kills` and `cargo xtask outages`, which pass them on to their test
+/// programs.
 #[derive(Debug, Default, clap::Args)]
 pub struct Options {
     /// Seed of the fault schedule and the workload [default: random, and printed]

@@ -1,6 +1,8 @@
-//! The suite `client`: builds the client for Windows, runs it under Wine, and checks that it compiles for macOS.
+//! The suite `client`: builds the client for Windows, runs it under Wine, and checks that it
+//! compiles for macOS.
 //!
-//! The standard library is compiled from conda-forge's sources, so the suite needs no rustup targets.
+//! The standard library is compiled from conda-forge's sources, so the suite needs no rustup
+//! targets.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -48,7 +50,8 @@ fn cross_command(subcommand: &str, target: &str) -> Result<Command> {
     let mut command = cargo::command([subcommand, "--target", target, "--locked", "-Zbuild-std"]);
     command.args(SELECTION).arg("--target-dir").arg(&directory);
     command.env("RUSTC", prebuilt::rustc_with_sources(&directory)?).env("RUSTC_BOOTSTRAP", "1");
-    // rustc looks for the sources next to its shared library, and rustup's search path leads to the original.
+    // rustc looks for the sources next to its shared library, and rustup's search path leads to the
+    // original.
     command.env_remove("LD_LIBRARY_PATH");
     Ok(command)
 }

@@ -1,7 +1,7 @@
 //! `cargo xtask demo`: demonstrates apps, isolation and recovery on a single-machine cluster.
 //!
-//! The cluster uses one temporary directory, loopback and one cgroup root. It is removed at the end, on failure and on
-//! Ctrl-C.
+//! The cluster uses one temporary directory, loopback and one cgroup root. It is removed at the
+//! end, on failure and on Ctrl-C.
 //!
 //! - `cluster`: starts and removes the daemons.
 //! - `mode`: chooses between isolated tasks and the rootless mode.
@@ -114,7 +114,8 @@ pub fn run(options: &Options) -> Result<()> {
     outcome.and(cleanup_result)
 }
 
-/// Installs the packages of the demo and of the README's examples, builds the programs and returns their directory.
+/// Installs the packages of the demo and of the README's examples, builds the programs and returns
+/// their directory.
 fn build(mode: Mode) -> Result<PathBuf> {
     match mode {
         Mode::Isolated => host::prepare(&[EXAMPLES, IMAGES])?,
@@ -140,7 +141,8 @@ fn run_scenarios(cluster: &mut Cluster, scenarios: &[Scenario]) -> Result<()> {
         let outcome = run(cluster);
         let seconds = start.elapsed().as_secs_f64();
         results.push(ScenarioResult { title, outcome, seconds });
-        // After Ctrl-C, return before the table is printed, so that the interrupted scenario is not shown as failed.
+        // After Ctrl-C, return before the table is printed, so that the interrupted scenario is not
+        // shown as failed.
         cluster.check_interrupted()?;
     }
     print_table(&results);

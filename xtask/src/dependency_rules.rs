@@ -1,13 +1,15 @@
 //! Checks the dependency rules between crates, and the encapsulation of the master's state.
 //!
-//! 1. *Pure*: the crates in `PURE`, such as the master's and the agent's cores, must do no I/O. They must not depend
-//!    on an I/O crate, even transitively.
-//! 2. *Wall*: master crates and agent crates must not depend on each other. Only the command line tool, tests and
-//!    benches may depend on both. All other crates, such as the frameworks, may depend on neither.
-//! 3. *One importer*: some dependencies are reserved for one crate, such as `rocksdb` for `mezzo-store`. No crate may
-//!    depend on `mezzo-agent-simulated`.
+//! 1. *Pure*: the crates in `PURE`, such as the master's and the agent's cores, must do no I/O.
+//!    They must not depend on an I/O crate, even transitively.
+//! 2. *Wall*: master crates and agent crates must not depend on each other. Only the command line
+//!    tool, tests and benches may depend on both. All other crates, such as the frameworks, may
+//!    depend on neither.
+//! 3. *One importer*: some dependencies are reserved for one crate, such as `rocksdb` for
+//!    `mezzo-store`. No crate may depend on `mezzo-agent-simulated`.
 //! 4. *Thin xtask*: `xtask` depends on no other crate of the workspace.
-//! 5. *Lints*: every crate inherits the workspace's lints, or is listed in `OWN_LINTS` with the reason.
+//! 5. *Lints*: every crate inherits the workspace's lints, or is listed in `OWN_LINTS` with the
+//!    reason.
 //! 6. *Layers*: the agent's crates depend on each other only as [`AGENT_LAYERS`] allows.
 //! 7. *Ownership*: the structs in [`OWNED_RECORDS`] have no `pub` or `pub(crate)` fields.
 //! 8. *Portable client*: see [`portability`].
@@ -43,7 +45,8 @@ const PURE: &[&str] = &[
     "mezzo-services-core",
 ];
 
-/// Crates for I/O, clocks, randomness and threads. A name also matches as a prefix: `tokio` bans `tokio-util`.
+/// Crates for I/O, clocks, randomness and threads. A name also matches as a prefix: `tokio` bans
+/// `tokio-util`.
 const IMPURE: &[&str] = &[
     "tokio",
     "async-io",
@@ -91,9 +94,10 @@ const ONE_IMPORTER: &[(&str, &str)] = &[
 /// Exceptions from [`ONE_IMPORTER`]. The benches read the run times of the eBPF programs.
 const OTHER_IMPORTERS: &[(&str, &str)] = &[("libbpf-rs", "mezzo-benches")];
 
-/// Each crate of the agent, and the agent crates that it may depend on (without the prefix `mezzo-agent-`). `core` and
-/// `containerizer` share only the types in `container`, and only `containerizer` may use `launcher`. A new crate must
-/// be listed here before it can depend on another agent crate.
+/// Each crate of the agent, and the agent crates that it may depend on (without the prefix
+/// `mezzo-agent-`). `core` and `containerizer` share only the types in `container`, and only
+/// `containerizer` may use `launcher`. A new crate must be listed here before it can depend on
+/// another agent crate.
 const AGENT_LAYERS: &[(&str, &[&str])] = &[
     (
         "mezzo-agent",
@@ -144,8 +148,8 @@ const OWN_LINTS: &[(&str, &str)] = &[
     ("mezzo-agent-launcher", "its child runs between fork and exec, and its init has no libc"),
 ];
 
-/// Structs of the master's core whose fields must not be `pub` or `pub(crate)`, as (file, struct name). Other modules
-/// must access them through methods.
+/// Structs of the master's core whose fields must not be `pub` or `pub(crate)`, as (file, struct
+/// name). Other modules must access them through methods.
 const OWNED_RECORDS: &[(&str, &str)] = &[
     ("master/core/src/agents/table.rs", "Agents"),
     ("master/core/src/agents/table/agent.rs", "Agent"),
@@ -220,8 +224,8 @@ impl Workspace {
         }
 
         for name in PURE {
-            // Use `cargo tree` for one package. `cargo metadata` would merge the features of all workspace members, and
-            // so list dependencies that this crate does not have by itself.
+            // Use `cargo tree` for one package. `cargo metadata` would merge the features of all
+            // workspace members, and so list dependencies that this crate does not have by itself.
             let arguments = ["tree", "--package", name, "--edges", "normal", "--prefix", "none"];
             let tree = cargo::read(cargo::command(arguments))?;
             let crate_names = tree.lines().filter_map(|line| line.split_whitespace().next());
@@ -281,7 +285,8 @@ impl Workspace {
     }
 }
 
-/// Returns `"master"` or `"agent"` if the crate `name` is part of that daemon, and `None` for all other crates.
+/// Returns `"master"` or `"agent"` if the crate `name` is part of that daemon, and `None` for all
+/// other crates.
 fn side(name: &str) -> Option<&'static str> {
     ["master", "agent"].into_iter().find(|side| {
         let suffix = name.strip_prefix("mezzo-").and_then(|rest| rest.strip_prefix(side));
@@ -294,7 +299,8 @@ fn is_lower_layer(name: &str, dependency: &str) -> bool {
     AGENT_LAYERS.iter().any(|(layer, allowed)| *layer == name && allowed.contains(&part))
 }
 
-/// Returns the `pub` and `pub(crate)` fields of a struct in formatted source code, or `None` if there is no such struct.
+/// Returns the `pub` and `pub(crate)` fields of a struct in formatted source code, or `None` if
+/// there is no such struct.
 fn shared_fields<'a>(source: &'a str, record: &str) -> Option<Vec<&'a str>> {
     let (body, _) = source.split_once(&format!("struct {record} {{\n"))?.1.split_once("\n}")?;
     let shared = body.lines().map(str::trim).filter_map(|line| {

@@ -10,7 +10,8 @@ pub fn digest(bytes: &[u8]) -> String {
     Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Returns one line with the name and digest of each file in `paths`, which are files or directories below `root`.
+/// Returns one line with the name and digest of each file in `paths`, which are files or
+/// directories below `root`.
 ///
 /// # Errors
 /// When a file or directory cannot be read.

@@ -1,6 +1,7 @@
 //! `cargo xtask dist`: the files of a release (`docs/development/releases.md`).
 //!
-//! - `linux`: the files that the Debian package and the tar archive install; `libraries` handles their shared libraries.
+//! - `linux`: the files that the Debian package and the tar archive install; `libraries` handles
+//!   their shared libraries.
 //! - `debian`, `archives`: the formats, each packed from a `tree`.
 //! - `licenses`: the licences of the dependencies.
 
@@ -126,7 +127,8 @@ impl Release {
         Ok(path)
     }
 
-    /// Writes `SHA256SUMS` for all files of this version, including the formats of earlier runs, and prints their paths.
+    /// Writes `SHA256SUMS` for all files of this version, including the formats of earlier runs,
+    /// and prints their paths.
     fn write_checksums(&self) -> Result<()> {
         let debian_version = debian::upstream_version(VERSION);
         let prefixes = [format!("mezzo-{VERSION}-"), format!("mezzo_{debian_version}-")];

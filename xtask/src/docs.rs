@@ -65,11 +65,11 @@ pub fn run(options: &Options) -> Result<()> {
 /// Builds the site in `target/docs/book`, using the `mezzo` in the directory `binaries`.
 ///
 /// # Errors
-/// When a page is not listed, a link is broken, or the tutorial, the samples, the metric catalogs or the alert rules do
-/// not match the binaries. Also when promtool rejects the alert rules.
+/// When a page is not listed, a link is broken, or the tutorial, the samples, the metric catalogs
+/// or the alert rules do not match the binaries. Also when promtool rejects the alert rules.
 fn build(binaries: &Path, runs_samples: bool) -> Result<()> {
-    // The links in `SUMMARY.md` are relative to `docs/`. Make them relative to the repository's root, because the site
-    // has the layout of the whole repository.
+    // The links in `SUMMARY.md` are relative to `docs/`. Make them relative to the repository's
+    // root, because the site has the layout of the whole repository.
     let summary = read_source(SUMMARY)?.replace("](", "](docs/").replace("](docs/../", "](");
     let pages = Vec::from_iter(between(&summary, "](", ")").map(Path::new));
     check_listed(Path::new("docs"), &pages)?;
@@ -101,8 +101,8 @@ fn build(binaries: &Path, runs_samples: bool) -> Result<()> {
     Ok(())
 }
 
-/// Generates the text to append to each reference page, and checks the `mezzo` commands on the `listed` pages. With
-/// `runs_samples`, also runs the commands in the tutorial and the guides.
+/// Generates the text to append to each reference page, and checks the `mezzo` commands on the
+/// `listed` pages. With `runs_samples`, also runs the commands in the tutorial and the guides.
 fn generate(
     binaries: &Path,
     listed: &[&Path],

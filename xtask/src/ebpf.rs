@@ -1,7 +1,7 @@
 //! The eBPF object: built by `cargo xtask build-ebpf`, committed, embedded by every ordinary build.
 //!
-//! The build is reproducible: local paths are remapped, and only the debug information that the kernel reads is kept.
-//! The same sources and tool versions produce the same bytes.
+//! The build is reproducible: local paths are remapped, and only the debug information that the
+//! kernel reads is kept. The same sources and tool versions produce the same bytes.
 
 mod manifest;
 mod toolchain;
@@ -24,11 +24,11 @@ const SOURCES: &str = "agent-ebpf";
 const OBJECT: &str = "agent-ebpf/object/mezzo-agent-ebpf.o";
 const TARGET: &str = "bpfel-unknown-none";
 
-/// Compiler flags, except those that contain local paths. They are hashed with the sources into the manifest's source
-/// digest, so changing a flag requires rebuilding the object.
+/// Compiler flags, except those that contain local paths. They are hashed with the sources into the
+/// manifest's source digest, so changing a flag requires rebuilding the object.
 const FLAGS: &[&str] = &[
-    // Set a fixed target architecture, so that every host builds the same object. The setting only affects access to
-    // CPU registers, which the eBPF programs do not read.
+    // Set a fixed target architecture, so that every host builds the same object. The setting only
+    // affects access to CPU registers, which the eBPF programs do not read.
     "--cfg=bpf_target_arch=\"x86_64\"",
     "-Cdebuginfo=2",
     "-Clink-arg=--btf",
@@ -49,8 +49,9 @@ pub fn build() -> Result<()> {
     Ok(())
 }
 
-/// Rebuilds the eBPF object and checks it. If the installed tools have the versions in the manifest, the new object
-/// must equal the committed object. Otherwise the new object must pass the tests that load it into the kernel.
+/// Rebuilds the eBPF object and checks it. If the installed tools have the versions in the
+/// manifest, the new object must equal the committed object. Otherwise the new object must pass the
+/// tests that load it into the kernel.
 ///
 /// # Errors
 /// When the check fails, or for the same reasons as [`build`].
@@ -113,8 +114,8 @@ fn sources_digest() -> Result<String> {
 fn compile(toolchain: &Toolchain) -> Result<Vec<u8>> {
     let sources = cargo::root().join(SOURCES);
     let target = cargo::target()?.join("ebpf/build");
-    // Fetch the dependencies before calling `flags`. That function remaps the paths of cargo's registry directories,
-    // which may not exist until the fetch.
+    // Fetch the dependencies before calling `flags`. That function remaps the paths of cargo's
+    // registry directories, which may not exist until the fetch.
     let mut fetch = cargo::command(["fetch", "--locked"]);
     fetch.current_dir(&sources);
     cargo::run(fetch)?;
@@ -125,8 +126,8 @@ fn compile(toolchain: &Toolchain) -> Result<Vec<u8>> {
     // RUSTC_BOOTSTRAP enables the nightly feature build-std for this command only.
     build.env("RUSTC_BOOTSTRAP", "1").env("RUSTC", &toolchain.rustc);
     build.env("CARGO_ENCODED_RUSTFLAGS", flags(toolchain)?).env("PATH", toolchain.path()?);
-    // Remove the environment variables that would change the bytes of the compiled object. `CARGO_INCREMENTAL` is among
-    // them because an incremental build uses smaller codegen units.
+    // Remove the environment variables that would change the bytes of the compiled object.
+    // `CARGO_INCREMENTAL` is among them because an incremental build uses smaller codegen units.
     for name in [
         "RUSTFLAGS",
         "RUSTC_WRAPPER",
@@ -164,7 +165,8 @@ fn flags(toolchain: &Toolchain) -> Result<OsString> {
         remap(&registry, "/registry");
     }
     remap(cargo::root(), "/mezzo");
-    // Remap the target directory separately, because `CARGO_TARGET_DIR` may be outside the repository.
+    // Remap the target directory separately, because `CARGO_TARGET_DIR` may be outside the
+    // repository.
     remap(&cargo::target()?, "/mezzo/target");
     Ok(flags.join(&OsString::from("\u{1f}")))
 }

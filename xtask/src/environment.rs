@@ -1,8 +1,9 @@
 //! The environment that `cargo` and `cargo xtask` build with.
 //!
-//! A build script runs again when a variable that it reads has changed, and RocksDB's script takes minutes. So both
-//! commands must see the same variables. Constant variables are in `.cargo/config.toml`. Variables that depend on the
-//! machine are in [`FILE`], which `.cargo/config.toml` includes.
+//! A build script runs again when a variable that it reads has changed, and RocksDB's script takes
+//! minutes. So both commands must see the same variables. Constant variables are in
+//! `.cargo/config.toml`. Variables that depend on the machine are in [`FILE`], which
+//! `.cargo/config.toml` includes.
 
 use std::path::{Path, PathBuf};
 
@@ -13,8 +14,8 @@ use crate::{cargo, packages, prebuilt, rocksdb};
 /// Included by `.cargo/config.toml` if it exists.
 const FILE: &str = "target/environment.toml";
 
-/// Writes the paths of the prebuilt RocksDB and jemalloc to [`FILE`]. If this checkout has already compiled RocksDB
-/// from source, that build is used instead of the prebuilt RocksDB.
+/// Writes the paths of the prebuilt RocksDB and jemalloc to [`FILE`]. If this checkout has already
+/// compiled RocksDB from source, that build is used instead of the prebuilt RocksDB.
 ///
 /// # Errors
 /// When the file cannot be written.
@@ -22,8 +23,9 @@ pub fn prepare() -> Result<()> {
     let file = cargo::root().join(FILE);
     let is_compiled = is_rocksdb_compiled()?;
     if is_compiled && !file.exists() {
-        // A plain `cargo build` has already compiled RocksDB without the variables in `FILE`. Do not create `FILE` now,
-        // because the changed environment would make cargo compile RocksDB again.
+        // A plain `cargo build` has already compiled RocksDB without the variables in `FILE`. Do
+        // not create `FILE` now, because the changed environment would make cargo compile RocksDB
+        // again.
         return Ok(());
     }
     let mut variables = Vec::new();
@@ -32,7 +34,8 @@ pub fn prepare() -> Result<()> {
         variables.push(("ROCKSDB_INCLUDE_DIR", library.join("include")));
     }
     let jemalloc = packages::jemalloc();
-    // jemalloc aborts on larger pages than it was compiled for. On arm64, the crate's own build allows all page sizes.
+    // jemalloc aborts on larger pages than it was compiled for. On arm64, the crate's own build
+    // allows all page sizes.
     if cfg!(target_arch = "x86_64") && jemalloc.exists() {
         variables.push(("JEMALLOC_OVERRIDE", jemalloc));
     }

@@ -1,7 +1,9 @@
-//! The suite `fresh`: runs both commands of the README on a minimal Debian 12 that has only their prerequisites.
+//! The suite `fresh`: runs both commands of the README on a minimal Debian 12 that has only their
+//! prerequisites.
 //!
-//! The root file system is in `target/fresh`. After a failure or an interruption, the next run updates the clone in it
-//! and resumes at the step that did not pass. After a success, the next run starts from nothing.
+//! The root file system is in `target/fresh`. After a failure or an interruption, the next run
+//! updates the clone in it and resumes at the step that did not pass. After a success, the next run
+//! starts from nothing.
 
 use std::fs::File;
 use std::path::Path;
@@ -41,7 +43,8 @@ pub fn run() -> Result<()> {
     let marker = |step: &str| directory.join(format!("{step}.passed"));
     let can_resume = marker(CREATE).exists() && !marker(LAST_STEP).exists();
     if directory.exists() && !can_resume {
-        // The scripts mount only in their own mount namespaces, so nothing of the host is below this directory.
+        // The scripts mount only in their own mount namespaces, so nothing of the host is below
+        // this directory.
         std::fs::remove_dir_all(&directory)
             .with_context(|| format!("cannot remove {}", directory.display()))?;
     }

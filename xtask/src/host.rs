@@ -9,7 +9,8 @@ use anyhow::Result;
 use crate::packages::{BUILD, EXAMPLES, FASTER_BUILD, IMAGES, Package, TESTS};
 use crate::{apt, environment};
 
-/// Installs the packages of the build and of `groups`, and writes the environment variables that all builds use.
+/// Installs the packages of the build and of `groups`, and writes the environment variables that
+/// all builds use.
 ///
 /// # Errors
 /// When a missing package cannot be installed. The error shows the command to run by hand.
@@ -35,7 +36,8 @@ pub fn prepare_to_test(groups: &[&[Package]]) -> Result<()> {
     prepare(&[EXAMPLES, IMAGES, TESTS, &groups.concat()])
 }
 
-/// Returns `PATH` with the directories of system programs, which Debian omits for ordinary users and after `su`.
+/// Returns `PATH` with the directories of system programs, which Debian omits for ordinary users
+/// and after `su`.
 pub fn search_path() -> OsString {
     let mut path = std::env::var_os("PATH").unwrap_or_else(|| "/usr/bin:/bin".into());
     if !std::env::split_paths(&path).any(|directory| directory.as_os_str() == "/usr/sbin") {

@@ -75,7 +75,8 @@ enum Command {
     Demo(demo::Options),
     /// Run the unit tests, simulations and end-to-end tests, or named suites
     Test(test::Options),
-    /// Run tests or a command in a virtual machine with Debian's kernel and cgroup v2 (docs/development/vm.md)
+    /// Run tests or a command in a virtual machine with Debian's kernel and cgroup v2
+    /// (docs/development/vm.md)
     Vm {
         /// Command to run in the current directory instead of the test suite
         #[arg(last = true, value_name = "COMMAND")]
@@ -89,7 +90,8 @@ enum Command {
     Law,
     /// Run the deterministic simulation (docs/development/simulation.md)
     Sim {
-        /// 1: the cores of masters and agents; 2: groups of masters with their replicated log; 3: the app scheduler with quotas
+        /// 1: the cores of masters and agents; 2: groups of masters with their replicated log; 3:
+        /// the app scheduler with quotas
         #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=3))]
         tier: u64,
         /// First seed to run
@@ -105,9 +107,11 @@ enum Command {
         #[arg(long, conflicts_with = "count")]
         trace: bool,
     },
-    /// Repeatedly kill the processes of a cluster under load (needs root; docs/development/kills.md)
+    /// Repeatedly kill the processes of a cluster under load (needs root;
+    /// docs/development/kills.md)
     Kills(kills::Options),
-    /// Inject process, network and disk faults into three masters under load (needs root; docs/development/outages.md)
+    /// Inject process, network and disk faults into three masters under load (needs root;
+    /// docs/development/outages.md)
     Outages(outages::Options),
     /// Build the eBPF object that ordinary builds embed
     BuildEbpf {
@@ -121,7 +125,8 @@ enum Command {
     Screenshots(screenshots::Options),
     /// Build the documentation site, check its links and run its tutorial
     Docs(docs::Options),
-    /// Build the Debian package, the tar archive and the client for Windows (docs/development/releases.md)
+    /// Build the Debian package, the tar archive and the client for Windows
+    /// (docs/development/releases.md)
     Dist(dist::Options),
     /// Run benchmarks and write docs/development/benchmarks.md
     Bench(bench::Options),

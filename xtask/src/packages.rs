@@ -14,7 +14,8 @@ pub struct Package {
     probe: Probe,
 }
 
-/// A way to detect a package without asking dpkg, so that tools that were installed by other means count.
+/// A way to detect a package without asking dpkg, so that tools that were installed by other means
+/// count.
 #[derive(Clone, Copy)]
 enum Probe {
     Program(&'static str),
@@ -232,8 +233,8 @@ pub const LLVM: &[Package] =
 const PYTHON_HEADER: &str =
     "import os, sysconfig; open(os.path.join(sysconfig.get_paths()['include'], 'Python.h'))";
 
-/// Returns the path of Debian's static, position-independent jemalloc library. Compiling jemalloc instead would take
-/// minutes.
+/// Returns the path of Debian's static, position-independent jemalloc library. Compiling jemalloc
+/// instead would take minutes.
 pub fn jemalloc() -> PathBuf {
     library("libjemalloc_pic.a")
 }
@@ -247,7 +248,8 @@ fn runs_in_python(code: &str) -> bool {
     succeeds("python3", &["-c", code])
 }
 
-/// The package `busybox` has a program at the same path, which cannot run in an image without libraries.
+/// The package `busybox` has a program at the same path, which cannot run in an image without
+/// libraries.
 fn has_static_busybox() -> bool {
     Path::new("/bin/busybox").exists() && !succeeds("ldd", &["/bin/busybox"])
 }
@@ -256,7 +258,8 @@ fn has_wine64() -> bool {
     host::on_path("wine64") || Path::new("/usr/lib/wine/wine64").exists()
 }
 
-/// Searches the main locations that clang-sys uses: `LIBCLANG_PATH`, Debian's LLVM directories and the library path.
+/// Searches the main locations that clang-sys uses: `LIBCLANG_PATH`, Debian's LLVM directories and
+/// the library path.
 fn has_libclang() -> bool {
     if let Some(directory) = std::env::var_os("LIBCLANG_PATH") {
         return holds_libclang(&PathBuf::from(directory));
@@ -274,8 +277,8 @@ fn holds_libclang(directory: &Path) -> bool {
     entries.map(|entry| entry.file_name()).any(|name| is_libclang(&name.to_string_lossy()))
 }
 
-/// Matches the C library, such as `libclang.so` or `libclang-14.so.1`. bindgen cannot use the C++ library
-/// `libclang-cpp.so.14`, which other tools install.
+/// Matches the C library, such as `libclang.so` or `libclang-14.so.1`. bindgen cannot use the C++
+/// library `libclang-cpp.so.14`, which other tools install.
 fn is_libclang(name: &str) -> bool {
     let versioned = name.starts_with("libclang-") && !name.starts_with("libclang-cpp");
     name.starts_with("libclang.so") || (versioned && name.contains(".so"))

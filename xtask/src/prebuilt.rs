@@ -1,7 +1,8 @@
-//! Prebuilt packages from conda-forge: nextest, mdBook, linters, Node.js, Rust's sources, and RocksDB as a shared library for development builds.
+//! Prebuilt packages from conda-forge: nextest, mdBook, linters, Node.js, Rust's sources, and
+//! RocksDB as a shared library for development builds.
 //!
-//! Programs load RocksDB by its absolute path. Setting `LD_LIBRARY_PATH` would also work, but every task that an agent
-//! starts would inherit that variable.
+//! Programs load RocksDB by its absolute path. Setting `LD_LIBRARY_PATH` would also work, but every
+//! task that an agent starts would inherit that variable.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -12,7 +13,8 @@ use nix::unistd::geteuid;
 
 use crate::{cargo, host};
 
-/// Package managers that install from conda-forge, by preference. All of them take the same arguments.
+/// Package managers that install from conda-forge, by preference. All of them take the same
+/// arguments.
 const MANAGERS: [&str; 3] = ["micromamba", "mamba", "conda"];
 /// The crate whose version ends in the RocksDB version, as in `0.19.0+11.8.1`.
 const CRATE: &str = "librocksdb-sys";
@@ -27,9 +29,9 @@ pub const NEXTEST: Tool =
     Tool { name: "cargo-nextest", version: "0.9.132", features: "default-no-update" };
 pub const MDBOOK: Tool = Tool { name: "mdbook", version: "0.5.2", features: "search" };
 
-/// Installs a prebuilt RocksDB if it is missing, and returns its directory, which contains `lib` and
-/// `include`. Returns `None` if no conda package manager is available or the installation fails. RocksDB must then be
-/// compiled from source.
+/// Installs a prebuilt RocksDB if it is missing, and returns its directory, which contains `lib`
+/// and `include`. Returns `None` if no conda package manager is available or the installation
+/// fails. RocksDB must then be compiled from source.
 ///
 /// # Errors
 /// When `Cargo.lock` cannot be read.
@@ -65,8 +67,8 @@ pub fn is_library(path: &Path) -> bool {
     path.starts_with(cargo::root().join("target")) || path.starts_with(SHARED_LIBRARIES)
 }
 
-/// Returns the directory into which RocksDB is installed. Root's tests and demo also start Mezzo as other users, who
-/// cannot load a library below a private directory such as `/root`.
+/// Returns the directory into which RocksDB is installed. Root's tests and demo also start Mezzo as
+/// other users, who cannot load a library below a private directory such as `/root`.
 fn library_parent() -> PathBuf {
     let is_private = |path: &Path| path.metadata().is_ok_and(|entry| entry.mode() & 0o001 == 0);
     if geteuid().is_root() && cargo::root().ancestors().any(is_private) {
@@ -84,8 +86,8 @@ pub struct Tool {
 }
 
 impl Tool {
-    /// Installs the program in the target directory if it is missing there, and returns its path. Compiles the program
-    /// if conda-forge is not available.
+    /// Installs the program in the target directory if it is missing there, and returns its path.
+    /// Compiles the program if conda-forge is not available.
     ///
     /// # Errors
     /// When the program can be neither installed nor compiled.
@@ -114,7 +116,8 @@ impl Tool {
     }
 }
 
-/// Installs actionlint and ShellCheck if they are missing, and returns the directory of both programs.
+/// Installs actionlint and ShellCheck if they are missing, and returns the directory of both
+/// programs.
 ///
 /// # Errors
 /// When no conda package manager is available, or the installation fails.
@@ -131,7 +134,8 @@ pub fn script_linters() -> Result<PathBuf> {
     Ok(directory.join("bin"))
 }
 
-/// Returns the directory into which [`install_node`] installs. [`cargo::in_workspace`] puts its programs on the `PATH`.
+/// Returns the directory into which [`install_node`] installs. [`cargo::in_workspace`] puts its
+/// programs on the `PATH`.
 pub fn node_directory() -> PathBuf {
     cargo::root().join("target/nodejs")
 }
@@ -151,8 +155,8 @@ pub fn install_node() -> Result<()> {
     create_environment(manager, &node_directory(), &["nodejs=22"])
 }
 
-/// Installs a copy of the current compiler with the standard library's sources below `parent`, unless the copy exists.
-/// Returns the path of its `rustc`.
+/// Installs a copy of the current compiler with the standard library's sources below `parent`,
+/// unless the copy exists. Returns the path of its `rustc`.
 ///
 /// # Errors
 /// When no conda package manager is available, or the installation fails.
@@ -209,20 +213,23 @@ fn create_environment(manager: &str, prefix: &Path, packages: &[&str]) -> Result
 }
 
 fn install_rocksdb(manager: &str, version: &str, directory: &Path) -> Result<()> {
-    // Install into a temporary directory and rename it at the end, so that an interrupted installation is never used.
+    // Install into a temporary directory and rename it at the end, so that an interrupted
+    // installation is never used.
     let parent = library_parent();
     std::fs::create_dir_all(&parent)?;
     let staging = tempfile::Builder::new().prefix("rocksdb-").tempdir_in(parent)?;
     let staged = staging.path().join("installed");
     create_environment(manager, &staged, &[&format!("rocksdb={version}"), "patchelf"])?;
 
-    // Set the library's soname to its absolute path, so that programs find it without `LD_LIBRARY_PATH`. The linker
-    // copies the soname into programs, and the loader treats a name that contains a slash as a path.
+    // Set the library's soname to its absolute path, so that programs find it without
+    // `LD_LIBRARY_PATH`. The linker copies the soname into programs, and the loader treats a name
+    // that contains a slash as a path.
     let name = format!("lib/librocksdb.so.{version}");
     let (library, renamed) = (staged.join(&name), staged.join("lib/renamed"));
     let mut patch = Command::new(staged.join("bin/patchelf"));
     patch.arg("--set-soname").arg(directory.join(&name));
-    // Write a new file instead of patching in place: the library may be a hard link into the package manager's cache.
+    // Write a new file instead of patching in place: the library may be a hard link into the
+    // package manager's cache.
     patch.arg("--output").arg(&renamed).arg(&library);
     cargo::run(patch)?;
     std::fs::rename(&renamed, &library).context("cannot replace the library")?;

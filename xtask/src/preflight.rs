@@ -1,4 +1,5 @@
-//! Checks this machine before anything is compiled, and reports the parts of a command that cannot run on it.
+//! Checks this machine before anything is compiled, and reports the parts of a command that cannot
+//! run on it.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -14,7 +15,8 @@ use crate::{apt, host, prebuilt};
 pub enum Requirement {
     /// Root with the right to create namespaces, mounts and cgroups.
     Privileges,
-    /// The right to set the agent's extended attributes. Root uses the namespace `trusted`, which needs `CAP_SYS_ADMIN`.
+    /// The right to set the agent's extended attributes. Root uses the namespace `trusted`, which
+    /// needs `CAP_SYS_ADMIN`.
     ExtendedAttributes,
     LoopDevices,
     /// The kernel's driver for a type of file system.
@@ -70,7 +72,8 @@ pub fn is_ci() -> bool {
 }
 
 fn can_create_namespaces() -> bool {
-    // The root of a user namespace can create namespaces, but cannot create devices or load eBPF programs.
+    // The root of a user namespace can create namespaces, but cannot create devices or load eBPF
+    // programs.
     let map = std::fs::read_to_string("/proc/self/uid_map");
     let is_confined = map.is_ok_and(|map| map.split_whitespace().ne(["0", "0", "4294967295"]));
     !is_confined && host::succeeds("unshare", &["--net", "--pid", "--fork", "--mount-proc", "true"])

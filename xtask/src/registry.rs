@@ -1,4 +1,5 @@
-//! An image registry on loopback with a busybox image, for the demo and for the samples of the documentation.
+//! An image registry on loopback with a busybox image, for the demo and for the samples of the
+//! documentation.
 
 use std::path::Path;
 use std::process::Command;
@@ -25,8 +26,8 @@ pub fn command(directory: &Path, address: &str) -> Result<Command> {
     Ok(serve)
 }
 
-/// Builds an image from Debian's busybox in `directory`, and pushes it as `image`. Retries the push, because the
-/// registry may still be starting.
+/// Builds an image from Debian's busybox in `directory`, and pushes it as `image`. Retries the
+/// push, because the registry may still be starting.
 ///
 /// # Errors
 /// When the image cannot be built or pushed.

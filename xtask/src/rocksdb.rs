@@ -9,7 +9,8 @@ use std::time::{Duration, SystemTime};
 const SOURCE_COUNT: usize = 343;
 const REPORT_INTERVAL: Duration = Duration::from_secs(20);
 
-/// Calls `build`, and meanwhile reports how many of RocksDB's files it has compiled below the directory `target`.
+/// Calls `build`, and meanwhile reports how many of RocksDB's files it has compiled below the
+/// directory `target`.
 pub fn with_progress<T>(target: &Path, build: impl FnOnce() -> T) -> T {
     let start = SystemTime::now();
     std::thread::scope(|scope| {
@@ -45,7 +46,8 @@ fn count_objects(target: &Path, start: SystemTime) -> usize {
     outputs.flat_map(|output| entries(&output)).filter(is_new_object).count()
 }
 
-/// Returns the output directories of RocksDB's build script in a profile's directory, such as `target/debug`.
+/// Returns the output directories of RocksDB's build script in a profile's directory, such as
+/// `target/debug`.
 pub fn output_directories(profile: &Path) -> Vec<PathBuf> {
     let is_rocksdb = |script: &PathBuf| {
         script.file_name().is_some_and(|name| name.to_string_lossy().starts_with("librocksdb-sys-"))

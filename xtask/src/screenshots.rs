@@ -1,6 +1,7 @@
 //! `cargo xtask screenshots`: photographs the web interface of a real cluster on this machine.
 //!
-//! `web/screenshots/workload.sh` fills the cluster, and `web/screenshots/capture.js` drives the browser.
+//! `web/screenshots/workload.sh` fills the cluster, and `web/screenshots/capture.js` drives the
+//! browser.
 
 use std::time::Duration;
 

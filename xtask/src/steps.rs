@@ -27,8 +27,8 @@ impl Steps {
     /// Prints the summary.
     ///
     /// # Errors
-    /// When a step failed. The error repeats each failed step and its reason, so that they appear at the end of the
-    /// log.
+    /// When a step failed. The error repeats each failed step and its reason, so that they appear
+    /// at the end of the log.
     pub fn finish(self) -> Result<()> {
         println!("\n== summary");
         for (name, duration, outcome) in &self.results {

@@ -22,7 +22,8 @@ pub fn prepare() -> Result<()> {
     if host::succeeds(&cache.join("mezzo").to_string_lossy(), &["--version"]) {
         return Ok(());
     }
-    // Below the root, Cargo also reads this checkout's configuration, which names the prebuilt libraries.
+    // Below the root, Cargo also reads this checkout's configuration, which names the prebuilt
+    // libraries.
     let sources = cargo::root().join("target").join(COMMIT);
     extract(&sources)?;
     build(&sources)?;
@@ -52,7 +53,8 @@ fn cache_directory() -> Result<PathBuf> {
     Ok(caches.join("mezzo/releases").join(COMMIT))
 }
 
-/// Writes the commit's files to `sources`. They get the commit's time, so an interrupted build can resume.
+/// Writes the commit's files to `sources`. They get the commit's time, so an interrupted build can
+/// resume.
 fn extract(sources: &Path) -> Result<()> {
     let archive = tempfile::NamedTempFile::new().context("cannot create a temporary file")?;
     let mut git = cargo::in_workspace("git");

@@ -41,13 +41,15 @@ pub fn run() -> Result<()> {
         cargo::compile(cargo::command(arguments))
     });
     steps.run("rustdoc", || {
-        // rustdoc merges its indexes into the existing files, and fails on a file that an interrupted run has cut short.
+        // rustdoc merges its indexes into the existing files, and fails on a file that an
+        // interrupted run has cut short.
         let pages = cargo::target()?.join("doc");
         if pages.exists() {
             std::fs::remove_dir_all(pages)?;
         }
         let mut doc = cargo::command(["doc", "--workspace", "--no-deps", "--quiet"]);
-        // With `--examples`, cargo selects the same features as for the lints, and reuses their checked dependencies.
+        // With `--examples`, cargo selects the same features as for the lints, and reuses their
+        // checked dependencies.
         doc.args(["--lib", "--bins", "--examples"]);
         doc.env("RUSTDOCFLAGS", "-D warnings");
         cargo::run(doc)

@@ -1,12 +1,13 @@
-//! `cargo xtask vm`: runs commands in a virtual machine with Debian's stock kernel and only cgroup v2.
+//! `cargo xtask vm`: runs commands in a virtual machine with Debian's stock kernel and only cgroup
+//! v2.
 //!
 //! - `kernel`: unpacks Debian's kernel package below `target/vm`.
 //! - `archive`: builds the initramfs from busybox, drivers and [`archive::INIT`].
 //! - `machine`: starts and stops QEMU and virtiofsd.
 //! - `suite`: selects the tests to run.
 //!
-//! The guest mounts the host's root file system read-only, with an overlay in memory for writes. Programs built on the
-//! host therefore run without being copied.
+//! The guest mounts the host's root file system read-only, with an overlay in memory for writes.
+//! Programs built on the host therefore run without being copied.
 
 mod archive;
 mod kernel;
@@ -26,10 +27,12 @@ use crate::{apt, host, packages};
 pub use self::machine::file_server;
 pub use self::suite::run as suite;
 
-/// Time limit for the command given to `cargo xtask vm`, so that a forgotten virtual machine does not run forever.
+/// Time limit for the command given to `cargo xtask vm`, so that a forgotten virtual machine does
+/// not run forever.
 const COMMAND_LIMIT: Duration = Duration::from_secs(3600);
 
-/// Runs a command in the virtual machine and returns its exit code. Runs the test suite if `command` is empty.
+/// Runs a command in the virtual machine and returns its exit code. Runs the test suite if
+/// `command` is empty.
 ///
 /// # Errors
 /// When the machine fails to start or times out, or a test fails.

@@ -1,4 +1,5 @@
-//! The web interface: built by `cargo xtask build-web`, committed in `web/dist`, embedded by every ordinary build.
+//! The web interface: built by `cargo xtask build-web`, committed in `web/dist`, embedded by every
+//! ordinary build.
 
 use std::path::{Path, PathBuf};
 

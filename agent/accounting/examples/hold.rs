@@ -1,5 +1,5 @@
-//! `hold ROOT PINS FIRST-LAST`: opens accounting for the cgroup `ROOT`, grants its children the port range, and prints
-//! events until killed. The programs stay attached after it exits.
+//! `hold ROOT PINS FIRST-LAST`: opens accounting for the cgroup `ROOT`, grants its children the
+//! port range, and prints events until killed. The programs stay attached after it exits.
 
 use std::error::Error;
 use std::process::ExitCode;

@@ -24,8 +24,8 @@ use crate::provenance;
 use crate::stable_addresses::{self, StableAddresses};
 use crate::usage::{self, Usage};
 
-/// Default maximum number of tasks. Each task takes about 9 KiB plus 0.5 KiB per CPU; each unused slot takes 16 bytes
-/// in each of a few tables.
+/// Default maximum number of tasks. Each task takes about 9 KiB plus 0.5 KiB per CPU; each unused
+/// slot takes 16 bytes in each of a few tables.
 pub const CAPACITY: u32 = 16384;
 
 /// Options for [`Accounting::open`].
@@ -35,18 +35,20 @@ pub struct Options {
     pub root: PathBuf,
     /// A sibling of `root` whose children are tasks too.
     pub second_root: Option<PathBuf>,
-    /// The bpffs directory in which this agent pins its eBPF maps and links, such as `/sys/fs/bpf/mezzo/<name>`. It is
-    /// created if it is missing.
+    /// The bpffs directory in which this agent pins its eBPF maps and links, such as
+    /// `/sys/fs/bpf/mezzo/<name>`. It is created if it is missing.
     pub pins: PathBuf,
-    /// Maximum number of tasks that the eBPF maps can hold. Maps that a previous run of the agent created keep their
-    /// old capacity.
+    /// Maximum number of tasks that the eBPF maps can hold. Maps that a previous run of the agent
+    /// created keep their old capacity.
     pub capacity: u32,
-    /// Also record a histogram of each task's run-queue delays (the time that a runnable process waits for a CPU).
+    /// Also record a histogram of each task's run-queue delays (the time that a runnable process
+    /// waits for a CPU).
     pub delays: bool,
     /// Ports of daemons on this machine; see [`Accounting::reserve_daemon_ports`].
     pub daemon_ports: Vec<u16>,
-    /// Ports that the agent offers, if it enforces their allocation. A socket receives datagrams and new connections at
-    /// such a port only while the task that created the socket holds the port.
+    /// Ports that the agent offers, if it enforces their allocation. A socket receives datagrams
+    /// and new connections at such a port only while the task that created the socket holds the
+    /// port.
     pub offered_ports: Vec<u16>,
     /// The compiled eBPF programs to load.
     pub object: Object,
@@ -79,21 +81,22 @@ pub struct Accounting {
     pins: Pins,
     maps: Maps,
     state: State,
-    /// The keys of each task's entries in the eBPF device map. They are kept here because that map cannot be queried by
-    /// task.
+    /// The keys of each task's entries in the eBPF device map. They are kept here because that map
+    /// cannot be queried by task.
     devices: Mutex<HashMap<u64, Vec<DeviceKey>>>,
     /// Lock that serializes read-modify-write updates of the map of daemon ports.
     daemon_ports: Mutex<()>,
 }
 
 impl Accounting {
-    /// Adopts the eBPF programs and maps of the agent's previous run, or loads and attaches new programs. The `running`
-    /// tasks are added to the maps before any program is attached. Tasks that are already in the maps but not in
-    /// `running` are not removed; see [`tasks`](Self::tasks).
+    /// Adopts the eBPF programs and maps of the agent's previous run, or loads and attaches new
+    /// programs. The `running` tasks are added to the maps before any program is attached. Tasks
+    /// that are already in the maps but not in `running` are not removed; see
+    /// [`tasks`](Self::tasks).
     ///
     /// # Errors
-    /// Fails if eBPF cannot be used at all. If only some features do not work, the call succeeds and
-    /// [`state`](Self::state) lists them.
+    /// Fails if eBPF cannot be used at all. If only some features do not work, the call succeeds
+    /// and [`state`](Self::state) lists them.
     pub fn open(options: &Options, running: &[Admission]) -> Result<Self, OpenError> {
         host::require_capabilities()?;
         let root = Root::open(&options.root)?;
@@ -112,8 +115,9 @@ impl Accounting {
         let root_changed = previous
             .is_some_and(|previous| (previous.root, previous.level) != (root.id, root.level));
         if root_changed {
-            // The programs of the agent's previous run were attached to a root cgroup that no longer exists. So the
-            // tasks of that run are gone too, and its pinned maps and links can be deleted.
+            // The programs of the agent's previous run were attached to a root cgroup that no
+            // longer exists. So the tasks of that run are gone too, and its pinned maps and links
+            // can be deleted.
             pins.clear()?;
         }
         pins.inherit_maps(&stable_addresses::MAPS)?;
@@ -166,8 +170,9 @@ impl Accounting {
         let (devices, daemon_ports) = (Mutex::new(devices), Mutex::default());
         let accounting = Accounting { pins, maps, state, devices, daemon_ports };
         if running.is_empty() {
-            // No task is running, so reset the set of denied daemon ports; it may contain ports that no daemon uses any
-            // more. While tasks run, the set is kept, because a master that is currently down may still need its port.
+            // No task is running, so reset the set of denied daemon ports; it may contain ports
+            // that no daemon uses any more. While tasks run, the set is kept, because a master that
+            // is currently down may still need its port.
             accounting.maps.set_daemon_ports(&PortSet::EMPTY).map_err(OpenError::Admit)?;
         }
         accounting.reserve_daemon_ports(&options.daemon_ports).map_err(OpenError::Admit)?;
@@ -179,25 +184,26 @@ impl Accounting {
         for (task, grant) in running {
             accounting.write_entries(*task, grant, UNKNOWN_PROCESS).map_err(OpenError::Admit)?;
         }
-        // Do this last: attached programs would drop the traffic of running tasks that are not in the maps yet.
+        // Do this last: attached programs would drop the traffic of running tasks that are not in
+        // the maps yet.
         accounting.maps.set_offered_ports(&options.offered_ports).map_err(OpenError::Admit)?;
         Ok(accounting)
     }
 
-    /// Returns the status of each eBPF feature, and whether the programs of the agent's previous run were reused or
-    /// replaced.
+    /// Returns the status of each eBPF feature, and whether the programs of the agent's previous
+    /// run were reused or replaced.
     pub fn state(&self) -> &State {
         &self.state
     }
 
-    /// Returns the maximum number of tasks. Maps taken over from an earlier agent keep their size, so the result may
-    /// differ from [`Options::capacity`].
+    /// Returns the maximum number of tasks. Maps taken over from an earlier agent keep their size,
+    /// so the result may differ from [`Options::capacity`].
     pub fn capacity(&self) -> u32 {
         self.maps.counters.map.max_entries()
     }
 
-    /// Adds a task before any process enters its cgroup. For a known task, updates the allowed ports and devices and
-    /// keeps the counters.
+    /// Adds a task before any process enters its cgroup. For a known task, updates the allowed
+    /// ports and devices and keeps the counters.
     ///
     /// # Errors
     /// Fails if a map is full or cannot be updated. A new task is then removed from all maps.
@@ -211,8 +217,8 @@ impl Accounting {
         outcome
     }
 
-    /// Writes a task's entries to the eBPF maps. For a new task, `first_pid` is the pid of its first process,
-    /// or 0 if that process has not started yet.
+    /// Writes a task's entries to the eBPF maps. For a new task, `first_pid` is the pid of its
+    /// first process, or 0 if that process has not started yet.
     fn write_entries(&self, task: TaskId, grant: &Grant, first_pid: u32) -> Result<(), AdmitError> {
         self.maps.add_counters(task.0)?;
         let granted: &[_] = match &grant.devices {
@@ -229,8 +235,8 @@ impl Accounting {
                 .filter(|key| !keys.contains(key))
                 .copied(),
         );
-        // Remember the keys before inserting them into the eBPF device map, so that the entries can still be found and
-        // removed if an insertion fails halfway.
+        // Remember the keys before inserting them into the eBPF device map, so that the entries can
+        // still be found and removed if an insertion fails halfway.
         keys_by_task.entry(task.0).or_default().extend(&keys);
         for (device, key) in granted.iter().zip(&keys) {
             self.maps.allow_device(key, device.access.bits())?;
@@ -249,9 +255,10 @@ impl Accounting {
         self.maps.guard_devices(task.0, matches!(grant.devices, Devices::Only(_)), first_pid)
     }
 
-    /// Forbids all tasks to bind these ports, regardless of their [`PortPolicy`](crate::PortPolicy). This keeps a task
-    /// from impersonating a daemon while the daemon restarts. The ports stay forbidden until [`Accounting::open`] is
-    /// called while no task is running.
+    /// Forbids all tasks to bind these ports, regardless of their
+    /// [`PortPolicy`](crate::PortPolicy). This keeps a task from impersonating a daemon while the
+    /// daemon restarts. The ports stay forbidden until [`Accounting::open`] is called while no task
+    /// is running.
     ///
     /// # Errors
     /// Fails if the map cannot be read or updated.
@@ -265,7 +272,8 @@ impl Accounting {
         self.maps.set_daemon_ports(&reserved)
     }
 
-    /// Removes a task after its last process has exited. Returns its final usage, or `None` if the task is unknown.
+    /// Removes a task after its last process has exited. Returns its final usage, or `None` if the
+    /// task is unknown.
     ///
     /// # Errors
     /// Fails if a map cannot be read or updated. The call can be retried.
@@ -319,8 +327,8 @@ impl Accounting {
         entries(&self.maps.delays)
     }
 
-    /// Lists all tasks in the maps. A restarted agent should [`remove`](Self::remove) the tasks that it does not know:
-    /// they ended while it was down, or never launched.
+    /// Lists all tasks in the maps. A restarted agent should [`remove`](Self::remove) the tasks
+    /// that it does not know: they ended while it was down, or never launched.
     ///
     /// # Errors
     /// Fails if a map cannot be read.
@@ -399,7 +407,8 @@ fn entries<T: FromBytes + IntoBytes + Default>(
     Ok(sums)
 }
 
-/// Detaches and deletes everything pinned in one agent's directory. Does nothing if the directory is missing.
+/// Detaches and deletes everything pinned in one agent's directory. Does nothing if the directory
+/// is missing.
 ///
 /// # Errors
 /// Fails if a pin cannot be removed.
@@ -407,8 +416,9 @@ pub fn discard(pins: &Path) -> Result<(), OpenError> {
     if pins.is_dir() && host::is_bpffs(pins) { Pins::open(pins)?.remove() } else { Ok(()) }
 }
 
-/// Removes the pinned eBPF programs and maps of other agents whose root cgroup no longer exists. The
-/// directory `agents` has one subdirectory per agent. `own_pins` is this agent's, which is skipped.
+/// Removes the pinned eBPF programs and maps of other agents whose root cgroup no longer exists.
+/// The directory `agents` has one subdirectory per agent. `own_pins` is this agent's, which is
+/// skipped.
 ///
 /// # Errors
 /// Fails if a pin cannot be removed.

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use aya::programs::ProgramError;
 
-/// The reason that eBPF accounting is unavailable. The agent continues with cgroup statistics only, and without eBPF
-/// enforcement of ports and devices.
+/// The reason that eBPF accounting is unavailable. The agent continues with cgroup statistics only,
+/// and without eBPF enforcement of ports and devices.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     #[error("eBPF needs {}, which the agent lacks; run it as root, or give it these capabilities", missing.join(", "))]
@@ -49,8 +49,8 @@ pub enum OpenError {
     Admit(#[source] AdmitError),
 }
 
-/// Failure to add a task to the eBPF maps or to update it. If a new task cannot be added, its partial entries are
-/// removed.
+/// Failure to add a task to the eBPF maps or to update it. If a new task cannot be added, its
+/// partial entries are removed.
 #[derive(Debug, thiserror::Error)]
 pub enum AdmitError {
     #[error(

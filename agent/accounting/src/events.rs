@@ -30,8 +30,8 @@ pub enum Denial {
     Bind,
     /// `bind` to port 0. The event has the port that the kernel chose.
     BindEphemeral,
-    /// `listen` without a prior `bind`. The eBPF program runs before the kernel chooses a port, so the event has no
-    /// port. The call succeeds, but incoming connections are dropped.
+    /// `listen` without a prior `bind`. The eBPF program runs before the kernel chooses a port, so
+    /// the event has no port. The call succeeds, but incoming connections are dropped.
     Listen,
 }
 
@@ -74,9 +74,9 @@ pub struct LostEvents {
     pub endings: u64,
 }
 
-/// The stream of eBPF events; supports one reader at a time. Pending exits and out-of-memory kills are returned before
-/// pending denials of ports and devices. Within each of these two groups, events keep their order. The stream includes
-/// the events that were buffered while no agent ran.
+/// The stream of eBPF events; supports one reader at a time. Pending exits and out-of-memory kills
+/// are returned before pending denials of ports and devices. Within each of these two groups,
+/// events keep their order. The stream includes the events that were buffered while no agent ran.
 pub struct Events {
     endings: RingBuf<MapData>,
     denials: RingBuf<MapData>,
@@ -92,8 +92,8 @@ impl Events {
         Ok(Events { endings: open("ENDINGS")?, denials: open("DENIALS")? })
     }
 
-    /// Returns the two descriptors to poll. The first signals exits and out-of-memory kills; the second signals
-    /// denials.
+    /// Returns the two descriptors to poll. The first signals exits and out-of-memory kills; the
+    /// second signals denials.
     pub fn descriptors(&self) -> [BorrowedFd<'_>; 2] {
         [self.endings.as_fd(), self.denials.as_fd()]
     }

@@ -7,7 +7,8 @@ use std::fmt;
 /// An eBPF feature. A host can support each feature independently of the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Feature {
-    /// Network traffic: bytes and packets by IP version and transport protocol, and TCP round-trip times.
+    /// Network traffic: bytes and packets by IP version and transport protocol, and TCP round-trip
+    /// times.
     Network,
     /// TCP retransmissions.
     Retransmits,
@@ -113,23 +114,25 @@ impl fmt::Display for Feature {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Status {
     On,
-    /// The feature is unavailable, for the given reason. The reason is inserted into longer messages, so it has no
-    /// final period.
+    /// The feature is unavailable, for the given reason. The reason is inserted into longer
+    /// messages, so it has no final period.
     Off(String),
 }
 
 /// Tells what this agent did at startup with the eBPF programs and maps of its previous run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReuseOutcome {
-    /// The bpffs had no programs or maps from an earlier agent, so new programs and maps were created.
+    /// The bpffs had no programs or maps from an earlier agent, so new programs and maps were
+    /// created.
     Fresh,
     /// The same programs were attached and were kept. Counters continue.
     Reused,
-    /// The attached programs were incomplete or came from a different eBPF object, so they were replaced. Counters keep
-    /// their values.
+    /// The attached programs were incomplete or came from a different eBPF object, so they were
+    /// replaced. Counters keep their values.
     Replaced,
-    /// The pinned maps had another format version, or the programs were attached to another cgroup, so both were
-    /// replaced. Running tasks stayed restricted throughout, but their counters restart at zero.
+    /// The pinned maps had another format version, or the programs were attached to another cgroup,
+    /// so both were replaced. Running tasks stayed restricted throughout, but their counters
+    /// restart at zero.
     Renewed,
 }
 
@@ -178,7 +181,8 @@ pub(crate) struct Program {
     pub offsets: &'static [&'static str],
 }
 
-/// All programs in attach order. Access controls come first, so that tasks are restricted as early as possible.
+/// All programs in attach order. Access controls come first, so that tasks are restricted as early
+/// as possible.
 pub(crate) const PROGRAMS: [Program; 21] = [
     Program { name: "device", attach_point: AttachPoint::Cgroup(6), offsets: &[] },
     Program { name: "bind4", attach_point: AttachPoint::Cgroup(8), offsets: &[] },

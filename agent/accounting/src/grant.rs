@@ -10,8 +10,9 @@ pub enum PortPolicy {
     Off,
     /// Allow the bind, but count and report it.
     Observe,
-    /// Fail the bind with EPERM, and count and report it. A `listen` without `bind` cannot be refused, so if ephemeral
-    /// ports are not allowed, packets to such a socket are dropped instead.
+    /// Fail the bind with EPERM, and count and report it. A `listen` without `bind` cannot be
+    /// refused, so if ephemeral ports are not allowed, packets to such a socket are dropped
+    /// instead.
     Enforce,
 }
 
@@ -23,7 +24,8 @@ pub struct PortRule {
     pub ephemeral: bool,
     /// Inclusive port ranges.
     pub ranges: Vec<(u16, u16)>,
-    /// The task has its own network namespace, and may bind every port there. Overrides the other fields.
+    /// The task has its own network namespace, and may bind every port there. Overrides the other
+    /// fields.
     pub own_network: bool,
 }
 
@@ -103,8 +105,8 @@ impl Device {
     }
 }
 
-/// Harmless devices that every task may use: null, zero, full, random, urandom, tty, ptmx and pseudo-terminals. The
-/// numbers are fixed (Linux, `Documentation/admin-guide/devices.txt`).
+/// Harmless devices that every task may use: null, zero, full, random, urandom, tty, ptmx and
+/// pseudo-terminals. The numbers are fixed (Linux, `Documentation/admin-guide/devices.txt`).
 pub const SAFE_DEVICES: [Device; 8] = [
     Device::character(1, 3, Access::ALL),
     Device::character(1, 5, Access::ALL),
@@ -126,7 +128,8 @@ pub enum Devices {
     Only(Vec<Device>),
 }
 
-/// A task's port and device permissions. The default restricts nothing, so the task is only counted.
+/// A task's port and device permissions. The default restricts nothing, so the task is only
+/// counted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Grant {
     pub ports: PortRule,

@@ -30,7 +30,8 @@ impl TaskId {
 pub struct Root {
     pub directory: File,
     pub id: u64,
-    /// Depth of the task cgroups (the children of this cgroup) in the v2 tree, whose root has depth 0.
+    /// Depth of the task cgroups (the children of this cgroup) in the v2 tree, whose root has
+    /// depth 0.
     pub level: u32,
 }
 
@@ -64,8 +65,8 @@ impl Root {
             top = parent;
             level += 1;
         }
-        // Fail if only a subtree of the v2 tree is mounted, because `level` would then be wrong. Only the true root of
-        // the tree lacks the file `cgroup.type`.
+        // Fail if only a subtree of the v2 tree is mounted, because `level` would then be wrong.
+        // Only the true root of the tree lacks the file `cgroup.type`.
         if top.join("cgroup.type").exists() {
             return Err(OpenError::PartOfTree { mount: top.to_owned() });
         }
@@ -94,8 +95,8 @@ pub fn is_bpffs(path: &Path) -> bool {
 
 /// Name and number of each capability that loading needs.
 const NEEDED: [(&str, u32); 3] = [("CAP_NET_ADMIN", 12), ("CAP_PERFMON", 38), ("CAP_BPF", 39)];
-/// Number of `CAP_SYS_ADMIN`. A process with this capability needs neither `CAP_PERFMON` nor `CAP_BPF`, which Linux 5.8
-/// split off from it.
+/// Number of `CAP_SYS_ADMIN`. A process with this capability needs neither `CAP_PERFMON` nor
+/// `CAP_BPF`, which Linux 5.8 split off from it.
 const SYS_ADMIN: u32 = 21;
 
 /// Checks that this thread has the needed capabilities.
@@ -124,8 +125,8 @@ mod tests {
     fn lists_missing_capabilities() {
         assert!(missing_in("CapEff:\t000001ffffffffff\n").is_empty());
         assert!(missing_in("CapEff:\t000000c000001000\n").is_empty());
-        // This mask has only `CAP_SYS_ADMIN` and `CAP_NET_ADMIN`. That suffices, because `CAP_SYS_ADMIN` implies
-        // `CAP_PERFMON` and `CAP_BPF`.
+        // This mask has only `CAP_SYS_ADMIN` and `CAP_NET_ADMIN`. That suffices, because
+        // `CAP_SYS_ADMIN` implies `CAP_PERFMON` and `CAP_BPF`.
         assert!(missing_in("CapEff:\t0000000000201000\n").is_empty());
         assert_eq!(missing_in("CapEff:\t0000004000001000\n"), ["CAP_BPF"]);
         assert_eq!(missing_in("CapEff:\t0000000000000000\n").len(), 3);

@@ -1,4 +1,5 @@
-//! Examines a host without changing it: the features that it supports, and the programs that are attached.
+//! Examines a host without changing it: the features that it supports, and the programs that are
+//! attached.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -19,8 +20,8 @@ use crate::pins::Pins;
 /// A mount point that every kernel with eBPF has.
 const BPFFS: &str = "/sys/fs/bpf";
 
-/// Returns the features that an agent would get below the cgroup v2 `tree`. The kernel verifies every program, but no
-/// program is attached. Blocks for about half a second.
+/// Returns the features that an agent would get below the cgroup v2 `tree`. The kernel verifies
+/// every program, but no program is attached. Blocks for about half a second.
 ///
 /// # Errors
 /// Fails if eBPF cannot be used at all.
@@ -44,7 +45,8 @@ pub fn probe_features(tree: &Path) -> Result<State, OpenError> {
         .unwrap_or_else(|payload| panic::resume_unwind(payload))
 }
 
-/// Mounts a bpffs that only this thread sees. Its pins disappear with the thread, even if the process is killed.
+/// Mounts a bpffs that only this thread sees. Its pins disappear with the thread, even if the
+/// process is killed.
 fn mount_private_bpffs(directory: &Path) -> io::Result<()> {
     unshare(CloneFlags::CLONE_NEWNS)?;
     mount(None::<&str>, "/", None::<&str>, MsFlags::MS_REC | MsFlags::MS_SLAVE, None::<&str>)?;
@@ -59,7 +61,8 @@ pub struct Programs {
 }
 
 impl Programs {
-    /// Asks the kernel about the programs of all `supported` features. `root` and `pins` are those of [`Options`].
+    /// Asks the kernel about the programs of all `supported` features. `root` and `pins` are those
+    /// of [`Options`].
     ///
     /// # Errors
     /// Fails if the cgroup `root` does not exist.

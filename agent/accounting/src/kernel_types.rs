@@ -1,6 +1,7 @@
 //! Reads struct field offsets from the kernel's type information (BTF).
 //!
-//! Format: Linux, `Documentation/bpf/btf.rst`. Types are decoded on demand, and every offset is bounds-checked.
+//! Format: Linux, `Documentation/bpf/btf.rst`. Types are decoded on demand, and every offset is
+//! bounds-checked.
 
 use std::collections::HashMap;
 
@@ -37,14 +38,17 @@ struct Type {
     offset: usize,
     kind: u32,
     count: usize,
-    /// BTF's `kind_flag`: the struct may have bit fields, whose widths are in the high bits of the member offsets.
+    /// BTF's `kind_flag`: the struct may have bit fields, whose widths are in the high bits of the
+    /// member offsets.
     bit_fields: bool,
-    /// BTF's `size` or `type` field: a size in bytes or the id of another type, depending on `kind`.
+    /// BTF's `size` or `type` field: a size in bytes or the id of another type, depending on
+    /// `kind`.
     size_or_type: u32,
 }
 
 impl KernelTypes {
-    /// Parses the content of `/sys/kernel/btf/vmlinux`. Returns `None` unless it is valid BTF in native byte order.
+    /// Parses the content of `/sys/kernel/btf/vmlinux`. Returns `None` unless it is valid BTF in
+    /// native byte order.
     pub fn parse(data: Vec<u8>) -> Option<Self> {
         if read_u16(&data, 0)? != MAGIC {
             return None;
@@ -85,8 +89,8 @@ impl KernelTypes {
         Some(parsed)
     }
 
-    /// Returns the byte offset of a field, such as `task_struct.sched_info.run_delay`. If a part of the dotted name is
-    /// an array, the lookup continues in the array's first element.
+    /// Returns the byte offset of a field, such as `task_struct.sched_info.run_delay`. If a part of
+    /// the dotted name is an array, the lookup continues in the array's first element.
     pub fn offset(&self, path: &str) -> Option<u32> {
         let (mut type_id, fields) = self.split_path(path)?;
         let mut offset = 0;
@@ -120,7 +124,8 @@ impl KernelTypes {
     fn argument(&self, tracepoint: &str, index: usize) -> Option<&str> {
         let pointer = self.underlying_type(*self.tracepoints.get(tracepoint)?)?;
         let prototype = self.underlying_type(pointer.size_or_type)?;
-        // Skip the first parameter of the prototype: it is a context pointer, not an argument of the tracepoint.
+        // Skip the first parameter of the prototype: it is a context pointer, not an argument of
+        // the tracepoint.
         let index = index + 1;
         if prototype.kind != kind::FUNCTION_PROTOTYPE || index >= prototype.count {
             return None;
@@ -204,15 +209,18 @@ impl KernelTypes {
     }
 }
 
-/// Returns the number of bytes that follow the 12-byte header of a type of this `kind` with `count` members.
+/// Returns the number of bytes that follow the 12-byte header of a type of this `kind` with `count`
+/// members.
 fn trailing_size(kind: u32, count: usize) -> Option<usize> {
     Some(match kind {
         // The BTF kinds `INT` (1), `VAR` (14) and `DECL_TAG` (17) have one extra 32-bit word.
         1 | 14 | 17 => 4,
         kind::ARRAY => 12,
-        // Structs, unions and the BTF kinds `DATASEC` (15) and `ENUM64` (19) have 12 bytes per member.
+        // Structs, unions and the BTF kinds `DATASEC` (15) and `ENUM64` (19) have 12 bytes per
+        // member.
         kind::STRUCT | kind::UNION | 15 | 19 => count * 12,
-        // The BTF kind `ENUM` (6) has 8 bytes per value, and a function prototype has 8 bytes per parameter.
+        // The BTF kind `ENUM` (6) has 8 bytes per value, and a function prototype has 8 bytes per
+        // parameter.
         6 | kind::FUNCTION_PROTOTYPE => count * 8,
         0..=18 => 0,
         _ => return None,

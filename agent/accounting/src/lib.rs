@@ -1,18 +1,20 @@
 //! Task accounting and access control for ports and devices, with eBPF.
 //!
-//! A fixed set of programs (`agent-ebpf`) is attached once, to the agent's v2 cgroup and to a few tracepoints. A task
-//! needs only map entries: call [`Accounting::admit`] before it starts and [`Accounting::remove`] after it ends.
-//! Programs and maps are pinned in a bpffs, so counting and enforcement continue while the agent is down. The next
-//! agent adopts them.
+//! A fixed set of programs (`agent-ebpf`) is attached once, to the agent's v2 cgroup and to a few
+//! tracepoints. A task needs only map entries: call [`Accounting::admit`] before it starts and
+//! [`Accounting::remove`] after it ends. Programs and maps are pinned in a bpffs, so counting and
+//! enforcement continue while the agent is down. The next agent adopts them.
 //!
-//! - [`Options`], [`Accounting::open`], [`State`]: load the programs, or adopt those of an earlier agent;
+//! - [`Options`], [`Accounting::open`], [`State`]: load the programs, or adopt those of an earlier
+//!   agent;
 //! - [`TaskId`], [`Grant`]: a task and its permissions;
 //! - [`Accounting::snapshot`], [`Accounting::usage`], [`Usage`]: resource usage;
 //! - [`Events`]: denials, out-of-memory kills, and exits of first processes;
 //! - [`StableAddresses`]: the backends to which tasks connect through stable addresses;
 //! - [`probe_features`], [`Programs`]: checks of a host that do not disturb its agent.
 //!
-//! Each [`Feature`] that a host does not support is disabled individually, with a reason and a fallback.
+//! Each [`Feature`] that a host does not support is disabled individually, with a reason and a
+//! fallback.
 
 mod accounting;
 mod error;

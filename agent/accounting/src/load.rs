@@ -22,11 +22,12 @@ const PER_TASK: [&str; 4] = ["TASKS", "COUNTERS", "DELAYS", "PORTS"];
 /// Average number of devices per task, which sizes the device map.
 const DEVICES_PER_TASK: u32 = 16;
 
-/// Backends of stable addresses for each task that the maps can hold. The default capacity then suffices for the 960
-/// machines of the default cluster network with 270 backends each.
+/// Backends of stable addresses for each task that the maps can hold. The default capacity then
+/// suffices for the 960 machines of the default cluster network with 270 backends each.
 const BACKENDS_PER_TASK: u32 = 16;
 
-/// A loaded eBPF object file. Its maps are pinned, but the kernel's verifier has not checked its programs yet.
+/// A loaded eBPF object file. Its maps are pinned, but the kernel's verifier has not checked its
+/// programs yet.
 pub(crate) struct LoadedObject {
     ebpf: Ebpf,
     types: Option<KernelTypes>,
@@ -65,7 +66,8 @@ impl LoadedObject {
         Ok(LoadedObject { ebpf, types, btf, offsets })
     }
 
-    /// Attaches and pins every supported program, replacing earlier versions. Returns the reason for each failure.
+    /// Attaches and pins every supported program, replacing earlier versions. Returns the reason
+    /// for each failure.
     pub fn attach(
         &mut self,
         roots: &[&Root],
@@ -74,8 +76,9 @@ impl LoadedObject {
         let mut failures = BTreeMap::new();
         for program in &PROGRAMS {
             if let Err(reason) = self.attach_one(program, roots, pins) {
-                // The new program could not be attached. Also detach the version that a previous run of the agent
-                // attached, because this agent does not know how that version behaves.
+                // The new program could not be attached. Also detach the version that a previous
+                // run of the agent attached, because this agent does not know how that version
+                // behaves.
                 for (link, _) in links(program, roots) {
                     let _ = pins.unpin_link(&link);
                 }
@@ -99,8 +102,9 @@ impl LoadedObject {
 
     /// Loads a program if this kernel supports it.
     pub fn verify(&mut self, program: &Program) -> Result<BorrowedFd<'_>, ProgramFailure> {
-        // Check that the tracepoint has the argument that the program reads, before checking the kernel's struct
-        // fields. If both checks would fail, the missing argument is the more useful error message.
+        // Check that the tracepoint has the argument that the program reads, before checking the
+        // kernel's struct fields. If both checks would fail, the missing argument is the more
+        // useful error message.
         if let (AttachPoint::Raw(name, Some((index, structure))), Some(types)) =
             (program.attach_point, &self.types)
             && let Ok(name) = name.to_str()
@@ -139,7 +143,8 @@ impl LoadedObject {
     }
 }
 
-/// Returns the name and the root of each link of a program. A cgroup program needs a link for each root.
+/// Returns the name and the root of each link of a program. A cgroup program needs a link for each
+/// root.
 pub(crate) fn links<'a>(
     program: &Program,
     roots: &[&'a Root],
@@ -170,9 +175,9 @@ fn attach_link(
             bpf_link_cgroup(fd, root.directory.as_fd(), attach_type)
         }
         AttachPoint::Typed(_) | AttachPoint::Raw(..) => {
-            // A tracepoint link cannot be switched to a new program, so it must be replaced. Remove the old link
-            // first, although a few events are then missed: with both links attached, every event would be counted
-            // twice.
+            // A tracepoint link cannot be switched to a new program, so it must be replaced. Remove
+            // the old link first, although a few events are then missed: with both links attached,
+            // every event would be counted twice.
             pins.unpin_link(name)?;
             if program.name == "sched_switch" {
                 maps::clear_running_map(pins)?;

@@ -11,9 +11,9 @@ use zerocopy::{FromBytes, IntoBytes};
 use crate::error::{AdmitError, OpenError, ReadError};
 use crate::pins::Pins;
 
-/// Delays between retries of an eBPF map update that failed with ENOMEM; half a second in total. The kernel allocates
-/// map entries from a small pool that it refills asynchronously, so a burst of updates can empty the pool even if the
-/// machine has plenty of memory.
+/// Delays between retries of an eBPF map update that failed with ENOMEM; half a second in total.
+/// The kernel allocates map entries from a small pool that it refills asynchronously, so a burst of
+/// updates can empty the pool even if the machine has plenty of memory.
 const ENOMEM_RETRY_DELAYS: [Duration; 9] = [
     Duration::from_millis(1),
     Duration::from_millis(2),
@@ -95,8 +95,9 @@ impl Maps {
         self.devices.set(key.as_bytes(), access.as_bytes())
     }
 
-    /// Enables or disables device access control for a task, and keeps the other fields of its map entry.
-    /// `first_pid` is the pid of the task's first process; it is used only if the task has no entry yet.
+    /// Enables or disables device access control for a task, and keeps the other fields of its map
+    /// entry. `first_pid` is the pid of the task's first process; it is used only if the task has
+    /// no entry yet.
     pub fn guard_devices(&self, task: u64, guard: bool, first_pid: u32) -> Result<(), AdmitError> {
         let key = task.as_bytes();
         let old = self.tasks.map.get(key).map_err(|source| self.tasks.admit_error(source))?;
@@ -111,15 +112,16 @@ impl Maps {
     }
 }
 
-/// Clears the map `RUNNING`, which tracks the task that runs on each CPU. The `sched_switch` program maintains this
-/// map, so the entries are stale after that program was detached.
+/// Clears the map `RUNNING`, which tracks the task that runs on each CPU. The `sched_switch`
+/// program maintains this map, so the entries are stale after that program was detached.
 pub(crate) fn clear_running_map(pins: &Pins) -> std::io::Result<()> {
     let map = BpfMap::open(&pins.map("RUNNING"))?;
     map.set(0u32.as_bytes(), &vec![0; map.value_length() * map.copies()])
 }
 
-/// Clears the eBPF map of [`Options::offered_ports`](crate::Options::offered_ports) that an earlier agent pinned in the
-/// directory `pins`. That agent's programs then stop guarding the offered ports. Does nothing if the map is missing.
+/// Clears the eBPF map of [`Options::offered_ports`](crate::Options::offered_ports) that an earlier
+/// agent pinned in the directory `pins`. That agent's programs then stop guarding the offered
+/// ports. Does nothing if the map is missing.
 ///
 /// # Errors
 /// Fails if the map cannot be opened or updated.

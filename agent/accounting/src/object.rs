@@ -13,8 +13,9 @@ pub struct Object {
 }
 
 impl Object {
-    /// Returns the compiled eBPF programs that are embedded in the agent's binary. `cargo xtask build-ebpf` builds that
-    /// object file, and the file is committed to the repository.
+    /// Returns the compiled eBPF programs that are embedded in the agent's binary.
+    /// `cargo xtask build-ebpf` builds that object file, and the file is committed to the
+    /// repository.
     pub fn embedded() -> Self {
         let bytes: &[u8] =
             aya::include_bytes_aligned!("../../../agent-ebpf/object/mezzo-agent-ebpf.o");

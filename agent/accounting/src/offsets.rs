@@ -1,10 +1,10 @@
-//! Finds the offsets of fields in the running kernel's structs. The offsets differ between kernels, so the eBPF
-//! programs receive them in global variables.
+//! Finds the offsets of fields in the running kernel's structs. The offsets differ between kernels,
+//! so the eBPF programs receive them in global variables.
 
 use crate::kernel_types::KernelTypes;
 
-/// Each entry names a global variable of the eBPF programs, and the kernel struct field whose offset that variable
-/// holds.
+/// Each entry names a global variable of the eBPF programs, and the kernel struct field whose
+/// offset that variable holds.
 const FIELDS: &[(&str, &str)] = &[
     ("TASK_RUN_DELAY", "task_struct.sched_info.run_delay"),
     ("TASK_PID", "task_struct.pid"),
@@ -31,14 +31,15 @@ const FIELDS: &[(&str, &str)] = &[
     ("MM_COUNTS", "mm_struct.rss_stat.count"),
 ];
 
-/// Global variables of the eBPF programs that hold the element size of an array in a kernel struct. Each variable has
-/// two candidate fields, and the first field that is an array is used. Two candidates are needed because Linux 6.2
-/// changed `rss_stat` from a struct with an array to an array of structs.
+/// Global variables of the eBPF programs that hold the element size of an array in a kernel struct.
+/// Each variable has two candidate fields, and the first field that is an array is used. Two
+/// candidates are needed because Linux 6.2 changed `rss_stat` from a struct with an array to an
+/// array of structs.
 const STRIDES: &[(&str, [&str; 2])] =
     &[("MM_COUNT_STRIDE", ["mm_struct.rss_stat", "mm_struct.rss_stat.count"])];
 
-/// The name and value of each global variable that tells the eBPF programs the layout of a kernel struct. The value is
-/// `None` if the field was not found in this kernel.
+/// The name and value of each global variable that tells the eBPF programs the layout of a kernel
+/// struct. The value is `None` if the field was not found in this kernel.
 #[derive(Debug)]
 pub struct Offsets(Vec<(&'static str, Option<u32>)>);
 
@@ -52,13 +53,14 @@ impl Offsets {
         Offsets(fields.chain(strides).collect())
     }
 
-    /// Returns the name and value of each global variable of the eBPF programs. An unknown offset has the value 0.
+    /// Returns the name and value of each global variable of the eBPF programs. An unknown offset
+    /// has the value 0.
     pub fn all(&self) -> impl Iterator<Item = (&'static str, u32)> {
         self.0.iter().map(|(name, value)| (*name, value.unwrap_or(0)))
     }
 
-    /// Returns the dotted name (`struct.field`) of the first needed field that this kernel lacks. `names` are the eBPF
-    /// global variables that hold the offsets of the needed fields.
+    /// Returns the dotted name (`struct.field`) of the first needed field that this kernel lacks.
+    /// `names` are the eBPF global variables that hold the offsets of the needed fields.
     pub fn missing(&self, names: &[&str]) -> Option<&'static str> {
         let missing =
             |name: &str| self.0.iter().any(|(other, value)| *other == name && value.is_none());

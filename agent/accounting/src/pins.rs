@@ -1,7 +1,7 @@
 //! The bpffs directory in which an agent pins its eBPF maps and links.
 //!
-//! The path is `<pins>/v<layout>/`, where the layout is the format version of the maps. Each map has a file with the
-//! map's name, and each link has a file `link_<program>`.
+//! The path is `<pins>/v<layout>/`, where the layout is the format version of the maps. Each map
+//! has a file with the map's name, and each link has a file `link_<program>`.
 
 use std::fs::{self, DirBuilder};
 use std::io;
@@ -18,13 +18,15 @@ use crate::host;
 
 #[derive(Debug)]
 pub(crate) struct Pins {
-    /// This agent's bpffs directory. It has one subdirectory per layout (format version of the maps).
+    /// This agent's bpffs directory. It has one subdirectory per layout (format version of the
+    /// maps).
     parent: PathBuf,
     directory: PathBuf,
 }
 
 impl Pins {
-    /// Builds the path of the pin directory below `parent`. Does not create the directory or check that it exists.
+    /// Builds the path of the pin directory below `parent`. Does not create the directory or check
+    /// that it exists.
     pub fn at(parent: &Path) -> Self {
         Pins { parent: parent.to_owned(), directory: parent.join(format!("v{LAYOUT}")) }
     }
@@ -55,7 +57,8 @@ impl Pins {
         Some((link, info))
     }
 
-    /// Pins a program's eBPF link. First unpins the earlier link, if any, which detaches the earlier program.
+    /// Pins a program's eBPF link. First unpins the earlier link, if any, which detaches the
+    /// earlier program.
     pub fn pin_link(&self, program: &str, link: &OwnedFd) -> io::Result<()> {
         self.unpin_link(program)?;
         bpf_pin(link.as_fd(), &self.link_path(program))
@@ -69,8 +72,8 @@ impl Pins {
         }
     }
 
-    /// Removes all pinned maps and links of the current layout (format version of the maps). Removing a link detaches
-    /// its program.
+    /// Removes all pinned maps and links of the current layout (format version of the maps).
+    /// Removing a link detaches its program.
     pub fn clear(&self) -> Result<(), OpenError> {
         remove_directory(&self.directory)?;
         self.create_directory()
@@ -95,8 +98,8 @@ impl Pins {
         Ok(())
     }
 
-    /// Removes the pins left by agents that used another layout (format version of the maps). Returns whether there
-    /// were any such pins.
+    /// Removes the pins left by agents that used another layout (format version of the maps).
+    /// Returns whether there were any such pins.
     pub fn clear_other_layouts(&self) -> Result<bool, OpenError> {
         let mut removed_any = false;
         for path in list(&self.parent)? {
@@ -115,8 +118,9 @@ impl Pins {
         fs::remove_dir(&self.parent).map_err(pin_error("remove", &self.parent))
     }
 
-    /// Removes another agent's pins if the cgroup that its programs were attached to has been deleted. Does nothing if
-    /// that agent has no pinned cgroup links under this release's layout (format version of the maps).
+    /// Removes another agent's pins if the cgroup that its programs were attached to has been
+    /// deleted. Does nothing if that agent has no pinned cgroup links under this release's layout
+    /// (format version of the maps).
     pub fn remove_orphan(parent: &Path) -> Result<(), OpenError> {
         let pins = Pins::at(parent);
         let cgroup_programs =

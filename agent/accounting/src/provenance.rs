@@ -11,16 +11,17 @@ use crate::pins::Pins;
 
 const MAP: &str = "ABOUT";
 
-/// Reads the [`Provenance`] record that a previous run of the agent stored, if there is one. The record says which eBPF
-/// object the attached programs came from, and to which cgroup they are attached.
+/// Reads the [`Provenance`] record that a previous run of the agent stored, if there is one. The
+/// record says which eBPF object the attached programs came from, and to which cgroup they are
+/// attached.
 pub(crate) fn read(pins: &Pins) -> Option<Provenance> {
     let map = BpfMap::open(&pins.map(MAP)).ok()?;
     let bytes = map.get(0u32.as_bytes()).ok()??;
     Provenance::read_from_bytes(&bytes[..]).ok()
 }
 
-/// Records that the programs of `object` are attached to the cgroup `root`. Pass `None` as `object` to record that the
-/// programs are being replaced.
+/// Records that the programs of `object` are attached to the cgroup `root`. Pass `None` as `object`
+/// to record that the programs are being replaced.
 pub(crate) fn write(pins: &Pins, root: &Root, object: Option<&Object>) -> Result<(), OpenError> {
     let path = pins.map(MAP);
     let provenance = record(root, object);

@@ -1,8 +1,9 @@
 //! [`StableAddresses`]: the lists of backends from which the `connect` programs choose.
 //!
-//! A list has one map entry for each backend, and its first entry also holds the length. Entries are written before the
-//! length covers them, and deleted after it has ceased to. So a `connect` finds a backend of the old or the new list at
-//! every step, also if the agent is killed between two steps.
+//! A list has one map entry for each backend, and its first entry also holds the length. Entries
+//! are written before the length covers them, and deleted after it has ceased to. So a `connect`
+//! finds a backend of the old or the new list at every step, also if the agent is killed between
+//! two steps.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -14,7 +15,8 @@ use crate::error::{AddressError, OpenError};
 use crate::maps::NamedMap;
 use crate::pins::Pins;
 
-/// The maps whose content comes from the master or from open sockets, so that a starting agent cannot restore it.
+/// The maps whose content comes from the master or from open sockets, so that a starting agent
+/// cannot restore it.
 pub(crate) const MAPS: [&str; 3] = ["BACKENDS", "CLUSTER_NETWORK", "TRANSLATIONS"];
 
 /// The only entry of a list without backends.
@@ -22,7 +24,8 @@ const REFUSAL: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0);
 
 /// The writer of the maps of stable addresses. The addresses keep working after it is dropped.
 ///
-/// A *frontend* is a stable address with a port, or with port 0 for all ports that have no frontend of their own.
+/// A *frontend* is a stable address with a port, or with port 0 for all ports that have no frontend
+/// of their own.
 #[derive(Debug)]
 pub struct StableAddresses {
     backends: NamedMap,
@@ -59,8 +62,9 @@ impl StableAddresses {
         self.lists.range(ports).map(|(frontend, _)| *frontend)
     }
 
-    /// Replaces the backends of a frontend; an empty set refuses connections. A backend with port 0 keeps the client's
-    /// port. Takes at most three system calls for each added or removed backend, and uses at most 65,535 backends.
+    /// Replaces the backends of a frontend; an empty set refuses connections. A backend with port 0
+    /// keeps the client's port. Takes at most three system calls for each added or removed backend,
+    /// and uses at most 65,535 backends.
     ///
     /// # Errors
     /// Fails if the map cannot be updated. If it is full, the frontend gets the backends that fit.
@@ -94,8 +98,8 @@ impl StableAddresses {
         outcome
     }
 
-    /// Sets the UDP port to which no task may send, and the address at which tasks with their own network reach backends
-    /// on the host's loopback interface.
+    /// Sets the UDP port to which no task may send, and the address at which tasks with their own
+    /// network reach backends on the host's loopback interface.
     ///
     /// # Errors
     /// Fails if the map cannot be updated.

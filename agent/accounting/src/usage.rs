@@ -5,7 +5,8 @@ use std::ops::AddAssign;
 use mezzo_agent_ebpf_common::{Counters, DELAY_BUCKETS, Delays};
 use zerocopy::{FromBytes, Immutable, IntoBytes, Unalign};
 
-/// All counters of one task, summed over all CPUs. Counting starts when the task is added to the eBPF maps.
+/// All counters of one task, summed over all CPUs. Counting starts when the task is added to the
+/// eBPF maps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
     pub counters: Counters,
@@ -14,8 +15,8 @@ pub struct Usage {
 }
 
 impl Usage {
-    /// Returns a quantile (such as `0.99`) of the run-queue delay in nanoseconds, rounded up to its bucket's bound.
-    /// `None` if there are no samples.
+    /// Returns a quantile (such as `0.99`) of the run-queue delay in nanoseconds, rounded up to its
+    /// bucket's bound. `None` if there are no samples.
     pub fn delay_quantile_ns(&self, quantile: f64) -> Option<u64> {
         let total: u64 = self.delays.buckets.iter().sum();
         if total == 0 {
@@ -31,8 +32,8 @@ impl Usage {
         Some(delay_bound_ns(bucket))
     }
 
-    /// Returns the mean smoothed round-trip time of the task's TCP connections in microseconds, weighted by received
-    /// packets. Returns `None` if no round-trip time has been measured yet.
+    /// Returns the mean smoothed round-trip time of the task's TCP connections in microseconds,
+    /// weighted by received packets. Returns `None` if no round-trip time has been measured yet.
     pub fn tcp_rtt_us(&self) -> Option<u64> {
         self.counters.tcp_rtt_sum_us.checked_div(self.counters.tcp_rtt_samples)
     }
@@ -68,14 +69,15 @@ fn merge<T: FromBytes + IntoBytes + Immutable>(
     }
 }
 
-/// Returns the exclusive upper bound of a bucket of the [`Delays`] histogram: 1024 × 2^`bucket` nanoseconds. The last
-/// bucket is an exception: it also counts all delays above the returned value.
+/// Returns the exclusive upper bound of a bucket of the [`Delays`] histogram: 1024 × 2^`bucket`
+/// nanoseconds. The last bucket is an exception: it also counts all delays above the returned
+/// value.
 pub fn delay_bound_ns(bucket: usize) -> u64 {
     1024 << bucket.min(DELAY_BUCKETS - 1)
 }
 
-/// Sums the per-CPU copies of a record of 64-bit counters. Returns `None` unless `values` holds exactly `copies`
-/// records.
+/// Sums the per-CPU copies of a record of 64-bit counters. Returns `None` unless `values` holds
+/// exactly `copies` records.
 pub(crate) fn sum<T: FromBytes + IntoBytes + Default>(values: &[u8], copies: usize) -> Option<T> {
     let mut total = T::default();
     let words = <[u64]>::mut_from_bytes(total.as_mut_bytes()).ok()?;

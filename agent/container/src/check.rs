@@ -99,10 +99,11 @@ pub enum CheckOutcome {
     HttpStatus(u16),
     /// `true` if the TCP connection was established.
     Connected(bool),
-    /// The probe timed out, was killed by a signal or got no response. Counts as a failure of the check.
+    /// The probe timed out, was killed by a signal or got no response. Counts as a failure of the
+    /// check.
     Failed(String),
-    /// The agent could not run the probe, or a resource that all tasks share was exhausted. Does not count as a failure
-    /// of the check.
+    /// The agent could not run the probe, or a resource that all tasks share was exhausted. Does
+    /// not count as a failure of the check.
     Unavailable(String),
 }
 
@@ -121,8 +122,8 @@ pub enum CheckFailure<'a> {
 }
 
 impl CheckOutcome {
-    /// Returns `Some(Ok(()))` if the check passed, and `Some(Err(reason))` if it failed. Returns `None` if the agent
-    /// could not run the check.
+    /// Returns `Some(Ok(()))` if the check passed, and `Some(Err(reason))` if it failed. Returns
+    /// `None` if the agent could not run the check.
     pub fn verdict(&self) -> Option<Result<(), CheckFailure<'_>>> {
         Some(match self {
             CheckOutcome::Exited(0) | CheckOutcome::HttpStatus(200..=399) => Ok(()),
@@ -137,8 +138,8 @@ impl CheckOutcome {
 }
 
 impl Probe {
-    /// Returns the probe that a health check defines, or `None` if the definition is invalid. Masters of this release
-    /// reject tasks with such a definition.
+    /// Returns the probe that a health check defines, or `None` if the definition is invalid.
+    /// Masters of this release reject tasks with such a definition.
     pub fn from_health_check(check: &v1::HealthCheck) -> Option<Probe> {
         use v1::health_check::Type;
         match check.r#type() {

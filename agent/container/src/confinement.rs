@@ -3,7 +3,8 @@
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 
-/// Capabilities and files that a container may use; part of a [`ProcessSpec`](crate::ProcessSpec). All paths are absolute.
+/// Capabilities and files that a container may use; part of a [`ProcessSpec`](crate::ProcessSpec).
+/// All paths are absolute.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Confinement {
     /// Capability bounding set: bit N for capability N.
@@ -21,7 +22,8 @@ pub struct Confinement {
     /// The container's working directory, below `sandboxes`.
     #[prost(bytes = "vec", tag = "5")]
     pub sandbox: Vec<u8>,
-    /// The container's persistent volumes: directories at or below a `hidden` path that stay visible.
+    /// The container's persistent volumes: directories at or below a `hidden` path that stay
+    /// visible.
     #[prost(bytes = "vec", repeated, tag = "6")]
     pub volumes: Vec<Vec<u8>>,
     /// Disables set-uid bits and file capabilities (`PR_SET_NO_NEW_PRIVS`).

@@ -9,16 +9,18 @@ use mezzo_proto::v1::task_status::Reason;
 pub enum CommandExit {
     /// The status as wait(2) returns it.
     Status(i32),
-    /// The exit status is unknown, because the container's init was killed before it could record the status.
+    /// The exit status is unknown, because the container's init was killed before it could record
+    /// the status.
     Unknown,
 }
 
 impl CommandExit {
     /// Determines how a container's command ended, from a wait status.
     ///
-    /// If `recorded` is true, `status` is the command's own status, which the container's init process saved in a file.
-    /// Otherwise `status` is the status of init itself. If a signal killed init, the command counts as killed by that
-    /// signal too. Any other status of init says nothing about the command, and yields `Unknown`.
+    /// If `recorded` is true, `status` is the command's own status, which the container's init
+    /// process saved in a file. Otherwise `status` is the status of init itself. If a signal killed
+    /// init, the command counts as killed by that signal too. Any other status of init says nothing
+    /// about the command, and yields `Unknown`.
     pub fn from_wait_status(status: i32, recorded: bool) -> CommandExit {
         let signal = status & 0x7f;
         let was_killed = signal != 0 && signal != 0x7f;
@@ -34,7 +36,8 @@ pub struct Limitation {
     pub message: String,
     /// Resources whose limit was reached, with the amounts used.
     pub resources: Vec<v1::Resource>,
-    /// The memory limit, if the container ran out of memory and had a limit. Not stored, because it only serves a hint.
+    /// The memory limit, if the container ran out of memory and had a limit. Not stored, because it
+    /// only serves a hint.
     pub memory_limit_bytes: Option<u64>,
 }
 

@@ -7,7 +7,8 @@
 //!
 //! - [`ContainerSpec`], [`Workload`]: the container that a framework asked for;
 //! - [`Tenant`]: the key of caches and limits;
-//! - [`ProcessSpec`], [`Namespaces`], [`Confinement`], [`Rootfs`], [`Mount`]: the same container in the kernel's terms;
+//! - [`ProcessSpec`], [`Namespaces`], [`Confinement`], [`Rootfs`], [`Mount`]: the same container in
+//!   the kernel's terms;
 //! - [`ContainerEvent`], [`CommandExit`], [`Limitation`], [`LaunchStage`]: the outcome;
 //! - [`Check`], [`Probe`], [`CheckOutcome`]: health checks;
 //! - [`subcontainer_id`], [`limit_owner`]: nested containers within the limits of their parent;

@@ -10,7 +10,8 @@ pub enum ObservedState {
     /// The launcher is starting the container: [`Started`](crate::ContainerEvent::Started) or
     /// [`LaunchFailed`](crate::ContainerEvent::LaunchFailed) will follow.
     Launching,
-    /// The launch failed, or the restarted agent cannot determine whether the container's command ever ran.
+    /// The launch failed, or the restarted agent cannot determine whether the container's command
+    /// ever ran.
     Failed {
         message: String,
     },

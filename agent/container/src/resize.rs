@@ -15,8 +15,8 @@ pub struct Size {
 /// A resize, which changes only `cpus`, `mem` and their limits.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Resize {
-    /// The size that a failed resize restores. After a restart of the agent, the containerizer does not know the limits,
-    /// and the cgroup may hold a mix of both sizes.
+    /// The size that a failed resize restores. After a restart of the agent, the containerizer does
+    /// not know the limits, and the cgroup may hold a mix of both sizes.
     pub from: Size,
     pub to: Size,
 }

@@ -1,4 +1,5 @@
-//! File systems of a container: the root that its image provides, and its volumes. Paths are bytes, and need not be UTF-8.
+//! File systems of a container: the root that its image provides, and its volumes. Paths are bytes,
+//! and need not be UTF-8.
 
 /// Path of the sandbox in a container with an image, as in Mesos.
 pub const SANDBOX_IN_IMAGE: &str = "/mnt/mesos/sandbox";
@@ -10,10 +11,12 @@ pub const OVERLAY_WORK: &str = "work";
 
 /// A root file system that replaces the host's; part of a [`ProcessSpec`](crate::ProcessSpec).
 ///
-/// The container sees only the overlay, `/proc`, `/sys`, `/dev`, its sandbox at [`SANDBOX_IN_IMAGE`], and its [`Mount`]s.
+/// The container sees only the overlay, `/proc`, `/sys`, `/dev`, its sandbox at
+/// [`SANDBOX_IN_IMAGE`], and its [`Mount`]s.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Rootfs {
-    /// The image. Its layers must contain the directories `/proc`, `/sys`, `/dev` and [`SANDBOX_IN_IMAGE`].
+    /// The image. Its layers must contain the directories `/proc`, `/sys`, `/dev` and
+    /// [`SANDBOX_IN_IMAGE`].
     #[prost(message, required, tag = "1")]
     pub overlay: Overlay,
     #[prost(bool, tag = "2")]
@@ -27,7 +30,8 @@ pub struct Rootfs {
     /// Links to create before the volumes are mounted.
     #[prost(message, repeated, tag = "5")]
     pub links: Vec<Link>,
-    /// Shows the host's `/sys/fs/cgroup`. Otherwise the container has a cgroup namespace, and sees its own cgroups there.
+    /// Shows the host's `/sys/fs/cgroup`. Otherwise the container has a cgroup namespace, and sees
+    /// its own cgroups there.
     #[prost(bool, tag = "6")]
     pub host_cgroups: bool,
 }
@@ -51,7 +55,8 @@ pub struct Overlay {
     /// Names of the layers' subdirectories in `store`, from the bottom layer to the top layer.
     #[prost(uint64, repeated, tag = "2")]
     pub layers: Vec<u64>,
-    /// Absolute path of a directory with the empty subdirectories [`OVERLAY_UPPER`] and [`OVERLAY_WORK`].
+    /// Absolute path of a directory with the empty subdirectories [`OVERLAY_UPPER`] and
+    /// [`OVERLAY_WORK`].
     #[prost(bytes = "vec", tag = "3")]
     pub directory: Vec<u8>,
 }
@@ -59,19 +64,20 @@ pub struct Overlay {
 /// A file or directory to mount in a container. Setuid programs on it gain no privileges.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Mount {
-    /// Mount point; created if it is missing. A relative path is in the sandbox, and must not contain symbolic links. An
-    /// absolute path needs a [`Rootfs`].
+    /// Mount point; created if it is missing. A relative path is in the sandbox, and must not
+    /// contain symbolic links. An absolute path needs a [`Rootfs`].
     #[prost(bytes = "vec", tag = "1")]
     pub target: Vec<u8>,
     #[prost(bool, tag = "2")]
     pub read_only: bool,
     #[prost(oneof = "MountSource", tags = "3, 4, 5, 6, 7, 9")]
     pub source: Option<MountSource>,
-    /// Inode number that the source path must have, or 0 for any. A mismatch shows that a task replaced the source
-    /// directory after the agent checked the path.
+    /// Inode number that the source path must have, or 0 for any. A mismatch shows that a task
+    /// replaced the source directory after the agent checked the path.
     #[prost(uint64, tag = "8")]
     pub source_inode: u64,
-    /// Options of tmpfs(5) that override the defaults of a [`MountSource::Tmpfs`]. Ids are those of the host.
+    /// Options of tmpfs(5) that override the defaults of a [`MountSource::Tmpfs`]. Ids are those of
+    /// the host.
     #[prost(string, repeated, tag = "10")]
     pub tmpfs_options: Vec<String>,
     /// Forbids executing the files of a [`MountSource::Tmpfs`].
@@ -88,18 +94,20 @@ impl Mount {
 
 /// The content of a [`Mount`].
 ///
-/// Paths must not contain symbolic links, so that a task cannot redirect a path after the agent has checked it. A relative
-/// path is in the sandbox.
+/// Paths must not contain symbolic links, so that a task cannot redirect a path after the agent has
+/// checked it. A relative path is in the sandbox.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum MountSource {
     /// A bind mount without id mapping. A missing source directory in the sandbox is created.
     #[prost(bytes, tag = "3")]
     Path(Vec<u8>),
-    /// An id-mapped bind mount: files have the same owner ids in the container as on the host. So root in the container
-    /// can use files that the host's root owns. The ids are mapped only if the file system supports that.
+    /// An id-mapped bind mount: files have the same owner ids in the container as on the host. So
+    /// root in the container can use files that the host's root owns. The ids are mapped only if
+    /// the file system supports that.
     #[prost(bytes, tag = "4")]
     IdMappedPath(Vec<u8>),
-    /// A bind mount of the device node at this path. Device nodes on the other kinds of mounts cannot be opened.
+    /// A bind mount of the device node at this path. Device nodes on the other kinds of mounts
+    /// cannot be opened.
     #[prost(bytes, tag = "5")]
     Device(Vec<u8>),
     /// A tmpfs of this many bytes; 0 for the kernel's default size.
@@ -107,8 +115,9 @@ pub enum MountSource {
     Tmpfs(u64),
     #[prost(message, tag = "7")]
     Overlay(Overlay),
-    /// A bind mount of an absolute path of the [`Rootfs`], as it is before any volume is mounted. The mount stays writable
-    /// if the root is read-only. The path may contain symbolic links, and a missing directory is created.
+    /// A bind mount of an absolute path of the [`Rootfs`], as it is before any volume is mounted.
+    /// The mount stays writable if the root is read-only. The path may contain symbolic links, and
+    /// a missing directory is created.
     #[prost(bytes, tag = "9")]
     RootfsPath(Vec<u8>),
 }

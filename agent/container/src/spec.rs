@@ -7,12 +7,12 @@ use mezzo_types::{AgentId, ContainerId, ExecutorId, FrameworkId, Resources, UNRE
 
 use crate::Tenant;
 
-/// Maximum length of the framework principal that is stored with each container. The limit is needed because, without
-/// authentication, a framework can claim a principal of any length.
+/// Maximum length of the framework principal that is stored with each container. The limit is
+/// needed because, without authentication, a framework can claim a principal of any length.
 const PRINCIPAL_BYTES_MAX: usize = 256;
 
-/// Returns the framework's principal in the form that is stored with each container: truncated to 256 bytes, or empty
-/// if the framework has no principal.
+/// Returns the framework's principal in the form that is stored with each container: truncated to
+/// 256 bytes, or empty if the framework has no principal.
 pub fn short_principal(framework: &v1::FrameworkInfo) -> String {
     let principal = framework.principal();
     principal[..principal.floor_char_boundary(PRINCIPAL_BYTES_MAX)].to_owned()
@@ -39,8 +39,9 @@ pub struct ContainerSpec {
 pub enum Workload {
     /// A command task.
     Task(Arc<v1::TaskInfo>),
-    /// An executor, which runs tasks in its container. An executor of type DEFAULT is a pod: a network and a sandbox
-    /// without a process. Each task of a pod has its own container, whose id is nested in the pod's id.
+    /// An executor, which runs tasks in its container. An executor of type DEFAULT is a pod: a
+    /// network and a sandbox without a process. Each task of a pod has its own container, whose id
+    /// is nested in the pod's id.
     Executor(Arc<v1::ExecutorInfo>),
 }
 
@@ -101,7 +102,8 @@ impl ContainerSpec {
         }
     }
 
-    /// Returns whether the container may need a secret: an environment variable has a secret, or there is any volume.
+    /// Returns whether the container may need a secret: an environment variable has a secret, or
+    /// there is any volume.
     pub fn has_secrets(&self) -> bool {
         let variables = self.command().and_then(|command| command.environment.as_ref());
         let variables =

@@ -2,13 +2,15 @@
 
 use mezzo_types::top_level_role;
 
-/// The key of the agent's caches and limits. The principal alone does not identify a team, because the apps of all
-/// teams have the principal of the app scheduler.
+/// The key of the agent's caches and limits. The principal alone does not identify a team, because
+/// the apps of all teams have the principal of the app scheduler.
 ///
-/// A cache goes by the whole tenant. A limit goes by [`Tenant::top_level`], because a team can invent sub-roles.
+/// A cache goes by the whole tenant. A limit goes by [`Tenant::top_level`], because a team can
+/// invent sub-roles.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Tenant {
-    /// The framework's [principal](crate::short_principal); empty if the framework has no principal.
+    /// The framework's [principal](crate::short_principal); empty if the framework has no
+    /// principal.
     pub principal: String,
     /// The role that the container's resources are allocated to.
     pub role: String,

@@ -1,8 +1,10 @@
-//! Runs futures that make blocking calls between their `.await` points, such as the launch of a container.
+//! Runs futures that make blocking calls between their `.await` points, such as the launch of a
+//! container.
 //!
-//! Most steps of a launch block briefly in a system call, and a few steps await another program. A `spawn_blocking` for
-//! each blocking step would cost two thread wake-ups per step. So the whole future is polled on tokio's blocking thread
-//! pool instead. A launch that is never pending moves to the pool only once, and a pending launch occupies no thread.
+//! Most steps of a launch block briefly in a system call, and a few steps await another program. A
+//! `spawn_blocking` for each blocking step would cost two thread wake-ups per step. So the whole
+//! future is polled on tokio's blocking thread pool instead. A launch that is never pending moves
+//! to the pool only once, and a pending launch occupies no thread.
 //!
 //! All functions run their work in the caller's tracing span.
 
@@ -15,8 +17,8 @@ use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::task::{self, JoinError, JoinHandle};
 use tracing::Span;
 
-/// Number of [`run_delayable`] calls that may use tokio's blocking thread pool at the same time. Further calls start a
-/// new thread, which costs more.
+/// Number of [`run_delayable`] calls that may use tokio's blocking thread pool at the same time.
+/// Further calls start a new thread, which costs more.
 const DELAYABLE_IN_POOL: usize = 32;
 
 struct Wakeup(Notify);
@@ -40,8 +42,9 @@ pub(crate) async fn run<T: Send + 'static>(
     run_limited(future, || async {}).await
 }
 
-/// Runs `future` on blocking threads like [`run`], with limited concurrency. Each poll of the future first waits for a
-/// permit from `acquire`. The permit is released while the future is pending.
+/// Runs `future` on blocking threads like [`run`], with limited concurrency. Each poll of the
+/// future first waits for a permit from `acquire`. The permit is released while the future is
+/// pending.
 pub(crate) async fn run_limited<T: Send + 'static, P: Future>(
     future: impl Future<Output = T> + Send + 'static,
     acquire: impl Fn() -> P,
@@ -61,9 +64,9 @@ pub(crate) async fn run_limited<T: Send + 'static, P: Future>(
     }
 }
 
-/// Runs `work` that a process in a container can block for hours, for example by keeping a directory locked in the
-/// kernel. Many such calls would use up tokio's blocking thread pool, so calls beyond [`DELAYABLE_IN_POOL`] get a new
-/// thread, if one can be started.
+/// Runs `work` that a process in a container can block for hours, for example by keeping a
+/// directory locked in the kernel. Many such calls would use up tokio's blocking thread pool, so
+/// calls beyond [`DELAYABLE_IN_POOL`] get a new thread, if one can be started.
 pub(crate) async fn run_delayable(work: impl FnOnce() + Clone + Send + 'static) {
     static IN_POOL: Semaphore = Semaphore::const_new(DELAYABLE_IN_POOL);
     let permit = IN_POOL.try_acquire().ok();
@@ -82,7 +85,8 @@ pub(crate) async fn run_delayable(work: impl FnOnce() + Clone + Send + 'static) 
 
 /// Starts `work` on a new thread. The returned channel closes when `work` has ended or panicked.
 ///
-/// The thread is outside tokio's blocking thread pool, so `work` delays neither launches nor the agent's exit.
+/// The thread is outside tokio's blocking thread pool, so `work` delays neither launches nor the
+/// agent's exit.
 pub(crate) fn spawn_detached(
     name: &str,
     work: impl FnOnce() + Send + 'static,

@@ -6,13 +6,15 @@
 //! | TCP | a socket of the task's network namespace connects to the loopback interface, or to the task's address if the bridge publishes the port |
 //! | HTTP(S) | a GET request is sent over such a socket; certificates are not verified; by default, redirects are followed as long as they lead back to the task |
 //!
-//! TCP and HTTP checks run inside the agent and start no process. A check that times out is abandoned, and its command
-//! is killed with all descendants. The module `checks` of `mezzo-agent-core` schedules checks and acts on the results.
+//! TCP and HTTP checks run inside the agent and start no process. A check that times out is
+//! abandoned, and its command is killed with all descendants. The module `checks` of
+//! `mezzo-agent-core` schedules checks and acts on the results.
 //!
 //! - [`Checks`] runs checks; [`Target`] is the container to check;
 //! - `process`: the first process of a container;
 //! - `enter`: starts a command in a container;
-//! - `context`: restores the user and environment for a check command if the launcher does not have them;
+//! - `context`: restores the user and environment for a check command if the launcher does not have
+//!   them;
 //! - `command`, `network`, `http`, `tls`: the probes;
 //! - `exhaustion`: ignores failures while a resource that all tasks share is used up.
 
@@ -52,25 +54,25 @@ use crate::framework_permits::FrameworkPermits;
 use crate::networks::published_addresses;
 use crate::shared::Shared;
 
-/// Maximum number of check commands that one top-level role of a framework may run at the same time. Each command needs
-/// a process in the task's cgroups and a socket in the agent. Further commands wait, and the wait does not count towards
-/// their timeout.
+/// Maximum number of check commands that one top-level role of a framework may run at the same
+/// time. Each command needs a process in the task's cgroups and a socket in the agent. Further
+/// commands wait, and the wait does not count towards their timeout.
 const COMMANDS_PER_ROLE: usize = 512;
 /// Maximum number of commands being started concurrently. Each start opens a dozen cgroup files.
 const STARTS_AT_ONCE: usize = 8;
-/// Maximum number of commands that one such role may be starting concurrently. Without this limit, the checks of other
-/// roles would queue behind hundreds of starts.
+/// Maximum number of commands that one such role may be starting concurrently. Without this limit,
+/// the checks of other roles would queue behind hundreds of starts.
 const STARTS_PER_ROLE: usize = 2;
-/// Maximum number of TCP and HTTP checks that one such role may run at the same time. Each check uses one file
-/// descriptor of the agent.
+/// Maximum number of TCP and HTTP checks that one such role may run at the same time. Each check
+/// uses one file descriptor of the agent.
 const CONNECTIONS_PER_ROLE: usize = 1024;
 
 /// State shared by all checks.
 #[derive(Debug)]
 pub(crate) struct Checks {
-    /// Limits the number of concurrent check commands. The limit is per framework, so that one framework's checks that
-    /// never finish cannot block the checks of other frameworks. The total is bounded too, because a container runs
-    /// only one check of each kind at a time.
+    /// Limits the number of concurrent check commands. The limit is per framework, so that one
+    /// framework's checks that never finish cannot block the checks of other frameworks. The total
+    /// is bounded too, because a container runs only one check of each kind at a time.
     commands: FrameworkPermits,
     starts: Semaphore,
     framework_starts: FrameworkPermits,
@@ -133,8 +135,9 @@ impl Checks {
         })
     }
 
-    /// Runs one check, for at most `timeout`. The closure `launcher` returns the client of the launcher process, which
-    /// starts check commands; the closure may block. Dropping the future cancels the check.
+    /// Runs one check, for at most `timeout`. The closure `launcher` returns the client of the
+    /// launcher process, which starts check commands; the closure may block. Dropping the future
+    /// cancels the check.
     pub(crate) async fn run_probe(
         self: &Arc<Self>,
         target: Target,

@@ -25,14 +25,15 @@ use crate::{ExecutorSettings, IMAGES, NetworkSettings};
 pub struct ContainerizerConfig {
     /// Absolute path of the directory that contains the sandboxes.
     pub work_dir: PathBuf,
-    /// Absolute path of the directory for the exit status files of containers, and the launcher's socket and log.
-    /// These files are valid for one boot, so `/run/mezzo/…` is a good choice.
+    /// Absolute path of the directory for the exit status files of containers, and the launcher's
+    /// socket and log. These files are valid for one boot, so `/run/mezzo/…` is a good choice.
     pub runtime_dir: PathBuf,
     /// The `mezzo-launcher` program.
     pub launcher: PathBuf,
     /// Name of the agent's cgroup in each hierarchy (`--cgroups-root`). Agents must not share it.
     pub cgroups_root: String,
-    /// True if the agent lends resources, and so needs a second root cgroup for revocable containers.
+    /// True if the agent lends resources, and so needs a second root cgroup for revocable
+    /// containers.
     pub lends: bool,
     /// Comma-separated list of isolators (`--isolation`).
     pub isolation: String,
@@ -41,16 +42,16 @@ pub struct ContainerizerConfig {
     pub plugins: Arc<AgentPlugins>,
     /// Settings for eBPF accounting and enforcement.
     pub accounts: AccountsOptions,
-    /// Id of the user that runs the master on this machine. No container may run as this user, because the container
-    /// could take over the master.
+    /// Id of the user that runs the master on this machine. No container may run as this user,
+    /// because the container could take over the master.
     pub master_user: Option<u32>,
     /// Settings for how long old sandboxes are kept, and for the rotation of their logs.
     pub sandboxes: SandboxOptions,
     pub disks: DiskOptions,
     /// `host:port` of the agent's API, passed to tasks as MESOS_AGENT_ENDPOINT.
     pub agent_endpoint: String,
-    /// Socket that reserves the port of the agent's API. The launcher keeps the socket open while the agent is down, so
-    /// that no other process takes the port.
+    /// Socket that reserves the port of the agent's API. The launcher keeps the socket open while
+    /// the agent is down, so that no other process takes the port.
     pub port_reservation: Option<Arc<OwnedFd>>,
     /// The DNS sockets, which the launcher keeps open while the agent restarts.
     pub dns_sockets: Arc<SocketStore>,
@@ -59,11 +60,11 @@ pub struct ContainerizerConfig {
     pub executors: ExecutorSettings,
     /// Source of the secrets that tasks refer to.
     pub secrets: Secrets,
-    /// Absolute paths that the `confinement` isolator hides from tasks, such as the agent's checkpoint records and
-    /// keys.
+    /// Absolute paths that the `confinement` isolator hides from tasks, such as the agent's
+    /// checkpoint records and keys.
     pub hidden: Vec<PathBuf>,
-    /// Directories that contain persistent volumes. With the `confinement` isolator, a task sees only its own volumes
-    /// in these directories.
+    /// Directories that contain persistent volumes. With the `confinement` isolator, a task sees
+    /// only its own volumes in these directories.
     pub volume_roots: Vec<VolumeRoot>,
     /// The image store and its registries.
     pub images: ImagesConfig,

@@ -25,17 +25,19 @@ pub struct Container {
     pub id: ContainerId,
     /// The container's principal and role. Both are empty for an orphan.
     pub tenant: Tenant,
-    /// The container's resources and limits. After an agent restart, this field lacks the CPU and memory limits and the
-    /// seccomp setting of a recovered container.
+    /// The container's resources and limits. After an agent restart, this field lacks the CPU and
+    /// memory limits and the seccomp setting of a recovered container.
     pub demand: ContainerDemand,
     pub cgroup: ContainerCgroup,
-    /// Absolute path on the host. `None` for an orphan: a container that was found without a record.
+    /// Absolute path on the host. `None` for an orphan: a container that was found without a
+    /// record.
     pub sandbox: Option<PathBuf>,
-    /// `/` for a container on the host's file system. For a container with an image, the path of its writable layer,
-    /// which exists once the container has a process.
+    /// `/` for a container on the host's file system. For a container with an image, the path of
+    /// its writable layer, which exists once the container has a process.
     pub rootfs: PathBuf,
     pub namespaces: Namespaces,
-    /// The container's first process (its init). `None` before the process exists and after it has ended.
+    /// The container's first process (its init). `None` before the process exists and after it has
+    /// ended.
     pub process: Option<Process>,
 }
 
@@ -45,14 +47,16 @@ impl Container {
         self.rootfs.as_os_str() != HOST_ROOTFS
     }
 
-    /// Returns whether the container counts towards the limits of an ancestor instead of having its own limits.
+    /// Returns whether the container counts towards the limits of an ancestor instead of having its
+    /// own limits.
     pub fn is_subcontainer(&self) -> bool {
         limit_owner(self.id.as_str()).is_some()
     }
 
     /// Runs `work` as root in the container's mount namespace, and blocks meanwhile.
     ///
-    /// A task controls the files that its user can write, so `work` must not follow symbolic links there.
+    /// A task controls the files that its user can write, so `work` must not follow symbolic links
+    /// there.
     ///
     /// # Errors
     /// Fails if `work` fails, if the container has no process, or if it shares the host's mounts.
@@ -71,8 +75,8 @@ impl Container {
     }
 }
 
-/// All containers that have a cgroup. A lookup returns an immutable snapshot of the container, so the mutex is not held
-/// while an isolator works on that container.
+/// All containers that have a cgroup. A lookup returns an immutable snapshot of the container, so
+/// the mutex is not held while an isolator works on that container.
 #[derive(Debug, Default)]
 pub(crate) struct Containers {
     by_id: Mutex<HashMap<ContainerId, Arc<Container>>>,

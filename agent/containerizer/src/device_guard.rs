@@ -35,8 +35,9 @@ impl DeviceAccess {
         self.guard.get()
     }
 
-    /// Returns the mechanism that restricts device access on this machine: eBPF, the devices controller of cgroup v1,
-    /// or none. The first call blocks until eBPF is set up, and logs a message if eBPF cannot be used.
+    /// Returns the mechanism that restricts device access on this machine: eBPF, the devices
+    /// controller of cgroup v1, or none. The first call blocks until eBPF is set up, and logs a
+    /// message if eBPF cannot be used.
     pub(crate) fn guard(&self) -> &DeviceGuard {
         self.guard.get_or_init(|| {
             if self.accounts.guards_devices() {
@@ -69,8 +70,9 @@ impl DeviceAccess {
         })
     }
 
-    /// Restricts the cgroup to `devices` if this machine uses the devices controller of cgroup v1. Does nothing if it
-    /// uses eBPF, because `Accounts::admit` then applies the restriction. Blocks.
+    /// Restricts the cgroup to `devices` if this machine uses the devices controller of cgroup v1.
+    /// Does nothing if it uses eBPF, because `Accounts::admit` then applies the restriction.
+    /// Blocks.
     pub(crate) fn limit(
         &self,
         cgroup: &ContainerCgroup,
@@ -82,8 +84,8 @@ impl DeviceAccess {
         }
     }
 
-    /// Returns the mechanism (eBPF or cgroup v1) that restricts a container to `devices`. Returns `None` if `devices`
-    /// allows all devices. May block.
+    /// Returns the mechanism (eBPF or cgroup v1) that restricts a container to `devices`. Returns
+    /// `None` if `devices` allows all devices. May block.
     pub(crate) fn guard_for(&self, devices: &Devices) -> Option<&DeviceGuard> {
         matches!(devices, Devices::Only(_)).then(|| self.guard())
     }

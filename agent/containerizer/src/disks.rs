@@ -1,15 +1,18 @@
-//! Limits the disk space of containers and volumes (`docs/tasks/disk.md`). [`Disks`] is the entry point.
+//! Limits the disk space of containers and volumes (`docs/tasks/disk.md`). [`Disks`] is the entry
+//! point.
 //!
 //! - `account`, `volume`: the usage and the limit of one container, and of one volume;
 //! - `tree`: a directory that either has a project quota or is walked;
 //! - `logs`, `deleted`: the files that do not count, and the files that a walk cannot see;
 //! - `marker`: the data about a container that survives a restart of the agent;
 //! - `monitor`, `pace`: when to measure, and how fast;
-//! - `breach`, `overfill`: the end of a container that exceeds a limit, and the next starts on a full volume;
+//! - `breach`, `overfill`: the end of a container that exceeds a limit, and the next starts on a
+//!   full volume;
 //! - `eviction`, `cleanup`: keep the agent's reserve free;
 //! - `isolator`: the connection to the life cycle of containers.
 //!
-//! A task can delay system calls on its files for hours, so no lock is held while such files are measured.
+//! A task can delay system calls on its files for hours, so no lock is held while such files are
+//! measured.
 
 mod account;
 mod breach;

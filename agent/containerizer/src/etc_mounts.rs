@@ -1,8 +1,9 @@
 //! Keeps the [`NETWORK_FILES`] of containers without an image in place.
 //!
-//! Such a container sees the host's `/etc`, with its own files mounted over the host's. When a program such as a DHCP
-//! client replaces or deletes a host file, the kernel drops the mounts on that file in all namespaces. The agent then
-//! mounts the files again. A private `/etc` would need no repair, but would hide new users and certificates from tasks.
+//! Such a container sees the host's `/etc`, with its own files mounted over the host's. When a
+//! program such as a DHCP client replaces or deletes a host file, the kernel drops the mounts on
+//! that file in all namespaces. The agent then mounts the files again. A private `/etc` would need
+//! no repair, but would hide new users and certificates from tasks.
 
 use std::fs::{self, File};
 use std::io;
@@ -26,7 +27,8 @@ use crate::provisioner::NETWORK_FILES;
 use crate::sandbox::changes::AsyncInotify;
 use crate::shared::Shared;
 
-/// Restores the mounts that were lost while the agent was down, and then after each replacement of a host file.
+/// Restores the mounts that were lost while the agent was down, and then after each replacement of
+/// a host file.
 pub(crate) async fn keep(shared: Arc<Shared>) {
     // A rootless agent mounts nothing.
     if !is_rootless()
@@ -77,8 +79,8 @@ async fn next_replacement(inotify: &AsyncInotify) -> io::Result<()> {
     Ok(())
 }
 
-/// Restores the files of the running containers among `ids`. Returns the containers that have no process, because a
-/// container that is still starting may have lost its mounts too.
+/// Restores the files of the running containers among `ids`. Returns the containers that have no
+/// process, because a container that is still starting may have lost its mounts too.
 fn restore_all(shared: &Shared, ids: Vec<ContainerId>) -> Vec<ContainerId> {
     let mut starting = Vec::new();
     for id in ids {
@@ -112,15 +114,16 @@ fn restore(shared: &Shared, id: &ContainerId, process: Process) -> io::Result<()
     outcome
 }
 
-/// Returns whether a mount in the namespace of `process` stays invisible to the agent and the host. The agent may have
-/// been restarted in another namespace than the host's.
+/// Returns whether a mount in the namespace of `process` stays invisible to the agent and the host.
+/// The agent may have been restarted in another namespace than the host's.
 fn has_own_mounts(process: Process) -> bool {
     let namespace = |process: &str| fs::read_link(format!("/proc/{process}/ns/mnt")).ok();
     let own = namespace(&process.pid.to_string());
     own.is_some() && own != namespace("thread-self") && own != namespace("1")
 }
 
-/// Returns the file that the launch has written for `target`: the container's own, or else the shared file.
+/// Returns the file that the launch has written for `target`: the container's own, or else the
+/// shared file.
 fn source_of(shared: &Shared, id: &ContainerId, target: &Path) -> Option<PathBuf> {
     let name = target.file_name()?;
     let own = shared.provisioner.directory_of(id).join(name);
@@ -128,8 +131,8 @@ fn source_of(shared: &Shared, id: &ContainerId, target: &Path) -> Option<PathBuf
     [own].into_iter().chain(common).find(|path| path.exists())
 }
 
-/// Mounts `source` read-only at `target`, if the container sees the host's file there. So mounts never pile up, and a
-/// task cannot direct the mount to another file.
+/// Mounts `source` read-only at `target`, if the container sees the host's file there. So mounts
+/// never pile up, and a task cannot direct the mount to another file.
 fn cover(process: &PidFd, source: &Path, target: &Path) -> io::Result<()> {
     let mount_point = in_mount_namespace(process.as_fd(), || Ok(open_path(target)?))?;
     let (seen, host_file) = (fstat(&mount_point)?, lstat(target)?);

@@ -7,7 +7,8 @@ use mezzo_types::ContainerId;
 use parking_lot::Mutex;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
-/// Number of unread events at which a subscriber stalls its container. A whole life cycle has fewer events.
+/// Number of unread events at which a subscriber stalls its container. A whole life cycle has fewer
+/// events.
 const EVENTS_MAX: usize = 8;
 
 #[derive(Debug)]

@@ -1,8 +1,9 @@
 //! [`Exec`]: an interactive command in a running container.
 //!
-//! The command starts like the command of a check. One socket to its supervisor carries the input, the output and the
-//! exit status. Output is read only on demand, so a slow client stalls the command instead of filling the agent's memory.
-//! A command in a container of its own sends only its output in this way, through an [`OutputStream`].
+//! The command starts like the command of a check. One socket to its supervisor carries the input,
+//! the output and the exit status. Output is read only on demand, so a slow client stalls the
+//! command instead of filling the agent's memory. A command in a container of its own sends only
+//! its output in this way, through an [`OutputStream`].
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -23,8 +24,8 @@ use crate::checks::{EnterError, EnterRequest, ReportSocket, Session, Target};
 use crate::sandbox::SandboxId;
 use crate::shared::Shared;
 
-/// Maximum number of commands in the containers of one top-level role of a framework. Each command takes a socket and
-/// its buffers.
+/// Maximum number of commands in the containers of one top-level role of a framework. Each command
+/// takes a socket and its buffers.
 pub(crate) const EXECS_PER_ROLE: usize = 512;
 /// Time that a command waits for a place among those commands.
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -139,7 +140,8 @@ impl Exec {
     }
 }
 
-/// The output of a command, straight from its supervisor. The command waits while the stream is not read.
+/// The output of a command, straight from its supervisor. The command waits while the stream is not
+/// read.
 #[derive(Debug)]
 pub struct OutputStream {
     socket: Arc<AsyncFd<ReportSocket>>,
@@ -165,7 +167,8 @@ impl OutputStream {
         Ok((Self::new(ReportSocket::new(own, permits)).map_err(EnterError::from)?, peer))
     }
 
-    /// Waits for output. Returns `None` once the supervisor has exited and all output is read. Cancel-safe.
+    /// Waits for output. Returns `None` once the supervisor has exited and all output is read.
+    /// Cancel-safe.
     pub async fn next(&mut self) -> io::Result<Option<Output>> {
         match self.receive().await? {
             [] => Ok(None),
@@ -178,7 +181,8 @@ impl OutputStream {
         // A command that never pauses its output must not monopolize a thread of the runtime.
         tokio::task::consume_budget().await;
         let receive = |socket: &ReportSocket| match socket.receive(&mut self.buffer) {
-            // The supervisor has exited with unread input. The kernel reports that once, before the queued packets.
+            // The supervisor has exited with unread input. The kernel reports that once, before the
+            // queued packets.
             Err(error) if error.kind() == io::ErrorKind::ConnectionReset => {
                 socket.receive(&mut self.buffer)
             }

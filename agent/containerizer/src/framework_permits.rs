@@ -7,9 +7,9 @@ use mezzo_types::FrameworkId;
 /// Number of roles of one principal that can use all their permits at the same time.
 const ROLES_PER_PRINCIPAL: usize = 2;
 
-/// Limits concurrent operations, such as launches or checks, per top-level role of a framework and per principal. So a
-/// busy team cannot take the permits of the other teams that use its framework, and a principal cannot get unlimited
-/// permits by using many frameworks or roles.
+/// Limits concurrent operations, such as launches or checks, per top-level role of a framework and
+/// per principal. So a busy team cannot take the permits of the other teams that use its framework,
+/// and a principal cannot get unlimited permits by using many frameworks or roles.
 #[derive(Debug)]
 pub(crate) struct FrameworkPermits(NestedPermits<String, (FrameworkId, String)>);
 
@@ -18,7 +18,8 @@ impl FrameworkPermits {
         FrameworkPermits(NestedPermits::new(ROLES_PER_PRINCIPAL * per_role, per_role))
     }
 
-    /// Waits for a permit of the framework's role, and then for a permit of its principal. Cancel-safe.
+    /// Waits for a permit of the framework's role, and then for a permit of its principal.
+    /// Cancel-safe.
     pub(crate) async fn acquire(&self, framework: &FrameworkId, tenant: &Tenant) -> NestedPermit {
         let Tenant { principal, role } = tenant.top_level();
         self.0.acquire(principal, (framework.clone(), role)).await

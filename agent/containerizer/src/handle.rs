@@ -43,19 +43,22 @@ use crate::{ContainerPaths, ContainerizerConfig, DeviceGuard, StartError, blocki
 /// Time that the launcher may take to shut down.
 const LAUNCHER_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// All containers of an agent. Cheap to clone; every method returns at once unless it says that it blocks.
+/// All containers of an agent. Cheap to clone; every method returns at once unless it says that it
+/// blocks.
 #[derive(Clone, Debug)]
 pub struct Containerizer {
     shared: Arc<Shared>,
-    /// The async tasks that supervise the containers, one each; `None` once the containerizer has stopped.
+    /// The async tasks that supervise the containers, one each; `None` once the containerizer has
+    /// stopped.
     supervisors: Arc<Mutex<Option<JoinSet<()>>>>,
 }
 
 impl Containerizer {
-    /// Starts the containerizer: detects the host's features, locks the agent's root cgroup, and connects to or starts
-    /// the launcher. Call [`recover`](Self::recover) next.
+    /// Starts the containerizer: detects the host's features, locks the agent's root cgroup, and
+    /// connects to or starts the launcher. Call [`recover`](Self::recover) next.
     ///
-    /// Keep reading `events`: while that channel is full, the async tasks that supervise the containers are stalled.
+    /// Keep reading `events`: while that channel is full, the async tasks that supervise the
+    /// containers are stalled.
     pub async fn start(
         config: ContainerizerConfig,
         events: mpsc::Sender<ContainerEvent>,
@@ -70,7 +73,8 @@ impl Containerizer {
         &self.shared.boot_id
     }
 
-    /// Returns the paths that a container will use. The agent stores them in the container's checkpoint record.
+    /// Returns the paths that a container will use. The agent stores them in the container's
+    /// checkpoint record.
     pub fn paths(
         &self,
         agent: &AgentId,
@@ -91,8 +95,9 @@ impl Containerizer {
         })
     }
 
-    /// Assigns the requested GPUs unless the container already has some, and returns their ids. The caller must
-    /// checkpoint the ids before the launch, so that the assignment survives an agent restart.
+    /// Assigns the requested GPUs unless the container already has some, and returns their ids. The
+    /// caller must checkpoint the ids before the launch, so that the assignment survives an agent
+    /// restart.
     pub fn assign_gpus(
         &self,
         container: &ContainerId,
@@ -103,8 +108,9 @@ impl Containerizer {
         self.shared.gpus().assign(container, wanted)
     }
 
-    /// Like [`assign_gpus`](Self::assign_gpus), but for a running container whose resources change. If too few GPUs are
-    /// free, returns the container's current GPUs. The resource update then fails, because their number does not match.
+    /// Like [`assign_gpus`](Self::assign_gpus), but for a running container whose resources change.
+    /// If too few GPUs are free, returns the container's current GPUs. The resource update then
+    /// fails, because their number does not match.
     pub fn reassign_gpus(&self, container: &ContainerId, resources: &Resources) -> Vec<String> {
         let wanted = usize::try_from(resources.gpus().thousandths() / 1000).unwrap_or(0);
         self.shared.gpus().resize(container, wanted).unwrap_or_else(|error| {
@@ -113,11 +119,13 @@ impl Containerizer {
         })
     }
 
-    /// Finds the containers that exist after an agent restart, resumes supervising them, and returns their states.
+    /// Finds the containers that exist after an agent restart, resumes supervising them, and
+    /// returns their states.
     ///
-    /// A container is found if it has a checkpoint record from this boot, is known to the launcher, or has a cgroup.
-    /// Containers missing from `records` are orphans, which the caller should destroy. Later state changes arrive as
-    /// events. An exit that is returned here is not repeated as an event.
+    /// A container is found if it has a checkpoint record from this boot, is known to the launcher,
+    /// or has a cgroup. Containers missing from `records` are orphans, which the caller should
+    /// destroy. Later state changes arrive as events. An exit that is returned here is not repeated
+    /// as an event.
     pub async fn recover(
         &self,
         records: Vec<ContainerRecord>,
@@ -128,8 +136,8 @@ impl Containerizer {
         let recovered = recovered.unwrap_or(Err(StartError::Stopping))?;
         let observed = recovered.into_iter().map(|container| self.resume(container)).collect();
         self.shared.mailboxes.end_recovery();
-        // Look for the sandboxes of earlier containers, so that they can be garbage-collected. Do that in the
-        // background, because there may be many.
+        // Look for the sandboxes of earlier containers, so that they can be garbage-collected. Do
+        // that in the background, because there may be many.
         let sandboxes = self.shared.sandboxes.clone();
         task::spawn_blocking(move || sandboxes.scan(&recorded));
         self.spawn(collect_images(
@@ -173,7 +181,8 @@ impl Containerizer {
         self.launch_with_output(spec, None);
     }
 
-    /// Like [`launch`](Self::launch). A socket from [`output_stream`](Self::output_stream) replaces the log files.
+    /// Like [`launch`](Self::launch). A socket from [`output_stream`](Self::output_stream) replaces
+    /// the log files.
     pub fn launch_with_output(&self, spec: ContainerSpec, output: Option<OwnedFd>) {
         let id = spec.container_id.clone();
         let span = span::of_spec(&spec);
@@ -200,14 +209,14 @@ impl Containerizer {
         }
     }
 
-    /// Resizes a task's running container. Answered by [`ContainerEvent::Updated`] or `UpdateFailed`, unless the
-    /// container ends.
+    /// Resizes a task's running container. Answered by [`ContainerEvent::Updated`] or
+    /// `UpdateFailed`, unless the container ends.
     pub fn resize(&self, container: &ContainerId, resize: Box<Resize>) {
         self.shared.mailboxes.send(container.as_str(), Message::Resize(resize));
     }
 
-    /// Updates the resources of an executor's container. Answered by [`ContainerEvent::Updated`], `UpdateFailed` or
-    /// `UpdateRefused`, unless the container ends.
+    /// Updates the resources of an executor's container. Answered by [`ContainerEvent::Updated`],
+    /// `UpdateFailed` or `UpdateRefused`, unless the container ends.
     pub fn update(
         &self,
         container: &ContainerId,
@@ -231,8 +240,9 @@ impl Containerizer {
         }
     }
 
-    /// Sends a signal to the container's command, immediately or as soon as the command runs. For SIGKILL use
-    /// [`destroy`](Self::destroy), because the container's init cannot forward that signal and would be killed itself.
+    /// Sends a signal to the container's command, immediately or as soon as the command runs. For
+    /// SIGKILL use [`destroy`](Self::destroy), because the container's init cannot forward that
+    /// signal and would be killed itself.
     pub fn signal(&self, container: &ContainerId, signal: i32) {
         if !self.shared.mailboxes.send(container.as_str(), Message::Signal(signal)) {
             tracing::debug!(
@@ -242,15 +252,15 @@ impl Containerizer {
         }
     }
 
-    /// Starts one check in a container. The result arrives as [`ContainerEvent::Checked`]. Returns `false` if the
-    /// container is unknown or has too many unprocessed requests.
+    /// Starts one check in a container. The result arrives as [`ContainerEvent::Checked`]. Returns
+    /// `false` if the container is unknown or has too many unprocessed requests.
     pub fn check(&self, container: &ContainerId, check: Check) -> bool {
         self.shared.mailboxes.send(container.as_str(), Message::Check(Box::new(check)))
     }
 
-    /// Destroys a container in any state: cancels its launch, kills its processes and removes its cgroups. Answered by
-    /// [`ContainerEvent::Destroyed`], even for an unknown container. [`ContainerEvent::Exited`] comes first if the
-    /// command was running.
+    /// Destroys a container in any state: cancels its launch, kills its processes and removes its
+    /// cgroups. Answered by [`ContainerEvent::Destroyed`], even for an unknown container.
+    /// [`ContainerEvent::Exited`] comes first if the command was running.
     pub fn destroy(&self, container: &ContainerId) {
         self.shared.gpus().mark_ending(container);
         if !self.shared.mailboxes.send(container.as_str(), Message::Destroy) {
@@ -258,13 +268,15 @@ impl Containerizer {
         }
     }
 
-    /// Releases the GPUs of a destroyed container, deletes its exit status and context files, and removes it from the
-    /// launcher's list. Call it after the agent has deleted the container's checkpoint record.
+    /// Releases the GPUs of a destroyed container, deletes its exit status and context files, and
+    /// removes it from the launcher's list. Call it after the agent has deleted the container's
+    /// checkpoint record.
     pub fn forget(&self, container: &ContainerId) {
         self.shared.gpus().release(container);
         self.shared.events.unsubscribe(container);
         let (shared, id) = (Arc::clone(&self.shared), container.clone());
-        // The cleanup is not awaited: nothing depends on it, and the next start of the agent would clean up too.
+        // The cleanup is not awaited: nothing depends on it, and the next start of the agent would
+        // clean up too.
         task::spawn_blocking(move || {
             if Path::new(id.as_str()).file_name() != Some(id.as_str().as_ref()) {
                 return; // No container can have this invalid id.
@@ -276,8 +288,8 @@ impl Containerizer {
                 remove_runtime_file(&shared.pods.path(&id));
             }
             mezzo_fault_points::hit!("agent.forget.launcher");
-            // The reply may be queued behind many launches, and would occupy a thread meanwhile. A refusal is harmless:
-            // a restarted launcher does not know the container.
+            // The reply may be queued behind many launches, and would occupy a thread meanwhile. A
+            // refusal is harmless: a restarted launcher does not know the container.
             if let Some(client) = shared.link.existing_client() {
                 client.forget_without_waiting(id.as_str());
             }
@@ -289,7 +301,8 @@ impl Containerizer {
         self.shared.networks.attachment(container).as_ref().map(network_infos)
     }
 
-    /// Returns the number of denied attempts to connect to a container, or `None` if it allows all clients. Blocks.
+    /// Returns the number of denied attempts to connect to a container, or `None` if it allows all
+    /// clients. Blocks.
     pub fn denied_connections(&self, container: &ContainerId) -> Option<u64> {
         self.shared.networks.denied_connections(container)
     }
@@ -319,7 +332,8 @@ impl Containerizer {
         }
     }
 
-    /// Waits until the initialization of eBPF accounting has finished, and returns the status of a feature.
+    /// Waits until the initialization of eBPF accounting has finished, and returns the status of a
+    /// feature.
     pub async fn feature_status(&self, feature: Feature) -> Option<Status> {
         self.shared.accounts.opened().await;
         self.shared.accounts.features().remove(&feature)
@@ -331,18 +345,20 @@ impl Containerizer {
         self.shared.link.existing_client().is_some()
     }
 
-    /// Starts eBPF accounting and enforcement with this agent's settings. Call it after [`recover`](Self::recover) once
-    /// the agent's startup can no longer fail, so that a failed startup leaves the eBPF state unchanged.
+    /// Starts eBPF accounting and enforcement with this agent's settings. Call it after
+    /// [`recover`](Self::recover) once the agent's startup can no longer fail, so that a failed
+    /// startup leaves the eBPF state unchanged.
     pub fn start_accounting(&self) {
         let mut recovered = self.shared.recovered_accounts.lock();
         self.shared.accounts.start_init(std::mem::take(&mut recovered));
-        // Find out now whether eBPF or cgroup v1 restricts device access. Any warning then appears at startup instead
-        // of at the first launch.
+        // Find out now whether eBPF or cgroup v1 restricts device access. Any warning then appears
+        // at startup instead of at the first launch.
         self.find_device_guard();
     }
 
-    /// Finds out on a blocking thread whether eBPF or cgroup v1 restricts device access. May create the agent's root
-    /// cgroup in the v1 devices hierarchy. Returns `None` if the `devices` isolator is not in use.
+    /// Finds out on a blocking thread whether eBPF or cgroup v1 restricts device access. May create
+    /// the agent's root cgroup in the v1 devices hierarchy. Returns `None` if the `devices`
+    /// isolator is not in use.
     fn find_device_guard(&self) -> Option<task::JoinHandle<()>> {
         let shared = Arc::clone(&self.shared);
         let is_needed = shared.isolators.names().contains(&"devices");
@@ -358,7 +374,8 @@ impl Containerizer {
         &self.shared.accounts
     }
 
-    /// Returns the status of each eBPF feature. Port or device control is reported as off if no isolator uses it.
+    /// Returns the status of each eBPF feature. Port or device control is reported as off if no
+    /// isolator uses it.
     pub fn features(&self) -> BTreeMap<Feature, Status> {
         let mut features = self.shared.accounts.features();
         let plan = self.shared.isolators.prepare(&ContainerDemand::default()).unwrap_or_default();
@@ -390,8 +407,9 @@ impl Containerizer {
         plan.is_ok_and(|plan| plan.grant.ports.policy == PortPolicy::Enforce)
     }
 
-    /// Returns the mechanism (eBPF, cgroup v1 or none) that restricts device access. Returns `None` if the agent has
-    /// not determined the mechanism, for example because the `devices` isolator is not in use.
+    /// Returns the mechanism (eBPF, cgroup v1 or none) that restricts device access. Returns `None`
+    /// if the agent has not determined the mechanism, for example because the `devices` isolator is
+    /// not in use.
     pub fn device_guard(&self) -> Option<DeviceGuard> {
         self.shared.device_access.chosen_guard().cloned()
     }
@@ -428,8 +446,8 @@ impl Containerizer {
         &self.shared.config.runtime_dir
     }
 
-    /// Stops supervising the containers. The containers and the launcher keep running. The agent's root cgroup stays
-    /// locked until the last clone of this `Containerizer` is dropped.
+    /// Stops supervising the containers. The containers and the launcher keep running. The agent's
+    /// root cgroup stays locked until the last clone of this `Containerizer` is dropped.
     pub async fn stop(&self) {
         self.throttle_revocable(false);
         self.shared.sandboxes.stop();
@@ -444,11 +462,12 @@ impl Containerizer {
         let _ = close_task.await;
     }
 
-    /// Stops supervision, shuts down the launcher and removes the agent's empty cgroups. If containers are still
-    /// running, they and the launcher stay.
+    /// Stops supervision, shuts down the launcher and removes the agent's empty cgroups. If
+    /// containers are still running, they and the launcher stay.
     pub async fn stop_and_clean_up(&self) {
-        // Just after startup, a background thread may still be choosing between eBPF and cgroup v1 for device access
-        // control. Wait for that thread, because it could otherwise create a cgroup after this cleanup.
+        // Just after startup, a background thread may still be choosing between eBPF and cgroup v1
+        // for device access control. Wait for that thread, because it could otherwise create a
+        // cgroup after this cleanup.
         if let Some(detection) = self.find_device_guard() {
             let _ = detection.await;
         }
@@ -493,7 +512,8 @@ fn remove_runtime_file(path: &Path) -> bool {
     false
 }
 
-/// Periodically removes images that are too old, or take needed space. Polls, because the kernel has no event for disk usage.
+/// Periodically removes images that are too old, or take needed space. Polls, because the kernel
+/// has no event for disk usage.
 async fn collect_images(images: Images, interval: Duration) {
     loop {
         tokio::time::sleep(interval).await;

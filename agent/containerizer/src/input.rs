@@ -1,8 +1,8 @@
 //! [`Input`]: the standard input or the terminal of a command.
 //!
-//! The agent never touches the command's own pipe or terminal, whose kernel locks the task can hold. It sends packets
-//! to the command's supervisor instead. A container's init holds both ends of its packet pipe, and the agent opens
-//! that pipe through `/proc`, also after a restart.
+//! The agent never touches the command's own pipe or terminal, whose kernel locks the task can
+//! hold. It sends packets to the command's supervisor instead. A container's init holds both ends
+//! of its packet pipe, and the agent opens that pipe through `/proc`, also after a restart.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -24,7 +24,8 @@ use crate::checks::ReportSocket;
 
 const DEFAULT_SIZE: WindowSize = WindowSize { rows: 24, columns: 80 };
 
-/// The input of a command. Cheap to clone. All methods wait while the command does not read, and fail once it has ended.
+/// The input of a command. Cheap to clone. All methods wait while the command does not read, and
+/// fail once it has ended.
 #[derive(Clone, Debug)]
 pub struct Input {
     channel: Channel,
@@ -74,7 +75,8 @@ impl Input {
         self.send(resize_packet(Some(size))).await
     }
 
-    /// Signals the command's process group. For an [`Exec`](crate::Exec), SIGKILL overtakes the queued input.
+    /// Signals the command's process group. For an [`Exec`](crate::Exec), SIGKILL overtakes the
+    /// queued input.
     pub async fn signal(&self, signal: Signal) -> io::Result<()> {
         match (&self.channel, signal) {
             (Channel::Exec(socket), Signal::SIGKILL) => socket.get_ref().hang_up(),
@@ -96,7 +98,8 @@ impl Input {
     }
 }
 
-/// Creates the packet pipe of a container's init. The descriptor is writable too, so that the pipe never reports an end.
+/// Creates the packet pipe of a container's init. The descriptor is writable too, so that the pipe
+/// never reports an end.
 pub(crate) fn create_pipe(size: Option<WindowSize>) -> io::Result<OwnedFd> {
     let (reader, writer) = pipe2(OFlag::O_CLOEXEC | OFlag::O_DIRECT)?;
     write(writer, &resize_packet(size).encode())?;

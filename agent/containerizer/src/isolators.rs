@@ -1,4 +1,5 @@
-//! Isolators limit what a container may use. Each isolator has one concern, and `--isolation` selects them.
+//! Isolators limit what a container may use. Each isolator has one concern, and `--isolation`
+//! selects them.
 //!
 //! [`Isolator`] describes the steps; `docs/checklists/isolator.md` explains how to add an isolator.
 

@@ -30,7 +30,8 @@ use super::*;
 use crate::gpus::{GpuOptions, Gpus, discover};
 use crate::isolators::{IsolationOptions, Isolator};
 
-/// Maximum wait for one event before a test fails. It is long because the suite `vm` may emulate the processor.
+/// Maximum wait for one event before a test fails. It is long because the suite `vm` may emulate
+/// the processor.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Returns the path of the launcher binary.

@@ -1,14 +1,16 @@
 //! The launch pipeline: from a [`ContainerSpec`] to a request to the launcher.
 //!
 //! 1. [`pull_images`](pull::pull_images) waits for the container's images, if it has any. Then the
-//!    container gets its network namespace, unless it uses the host's network, and the plugins' [`hooks`] run.
-//!    Volume plugins then mount its [`external_volumes`].
-//! 2. [`prepare`](prepare::prepare) validates the task, lets the isolators plan, creates the sandbox and fetches URIs.
-//! 3. [`isolate`](start::isolate) creates the cgroup and lets the isolators act. [`ProvisionJob`] runs at the same time
-//!    as steps 2 and 3.
+//!    container gets its network namespace, unless it uses the host's network, and the plugins'
+//!    [`hooks`] run. Volume plugins then mount its [`external_volumes`].
+//! 2. [`prepare`](prepare::prepare) validates the task, lets the isolators plan, creates the
+//!    sandbox and fetches URIs.
+//! 3. [`isolate`](start::isolate) creates the cgroup and lets the isolators act. [`ProvisionJob`]
+//!    runs at the same time as steps 2 and 3.
 //! 4. [`start`](start::start) sends the request to the launcher. A pod skips this step.
 //!
-//! Each step declares the services that it needs. Only this file and `parent` take them from [`Shared`].
+//! Each step declares the services that it needs. Only this file and `parent` take them from
+//! [`Shared`].
 
 mod command;
 mod environment;
@@ -123,7 +125,8 @@ pub(crate) async fn launch(
     let (limits, tenant) = (&shared.launch_limits, spec.tenant());
     let context =
         || (Arc::clone(&shared), Arc::clone(&spec), Arc::clone(&launch), cancellation.clone());
-    // Downloads and secret resolvers have their own limit, so that slow servers delay only the launches that need them.
+    // Downloads and secret resolvers have their own limit, so that slow servers delay only the
+    // launches that need them.
     let mut prepared = None;
     if !spec.uris().is_empty() || (shared.config.secrets.may_be_slow() && spec.has_secrets()) {
         let acquire_slot = limits.fetches.acquire(&spec.framework_id, &tenant);
@@ -142,8 +145,9 @@ pub(crate) async fn launch(
     let start = async move {
         let Shared { cgroups, provisioner, user_namespaces, device_access, .. } = &*shared;
         let (id, services) = (&spec.container_id, starting(&shared, &spec));
-        // Create the cgroup in the background only if the agent has already chosen between eBPF and cgroup v1 for
-        // device access control. That choice decides whether the container needs a cgroup in the v1 devices hierarchy.
+        // Create the cgroup in the background only if the agent has already chosen between eBPF and
+        // cgroup v1 for device access control. That choice decides whether the container needs a
+        // cgroup in the v1 devices hierarchy.
         let cgroups = device_access.chosen_guard().map(|_| cgroups);
         let mut provisioning =
             ProvisionJob::start(provisioner, user_namespaces, cgroups, id, &launch);
@@ -171,8 +175,8 @@ pub(crate) async fn launch(
     blocking::run_limited(start, permits).await?
 }
 
-/// Registers the container for disk isolation. The directory of its writable layers must get its project quota before
-/// the later steps, which fill that directory from two threads.
+/// Registers the container for disk isolation. The directory of its writable layers must get its
+/// project quota before the later steps, which fill that directory from two threads.
 async fn admit_to_disks(
     shared: &Arc<Shared>,
     spec: &ContainerSpec,
@@ -192,8 +196,8 @@ async fn admit_to_disks(
     blocking::spawn(create).await?.map_err(LaunchError::at_stage(LaunchStage::Image))
 }
 
-/// Waits for a step that fills the sandbox, and reports a breach of the disk limit meanwhile. The agent then destroys
-/// the container, which cancels the step.
+/// Waits for a step that fills the sandbox, and reports a breach of the disk limit meanwhile. The
+/// agent then destroys the container, which cancels the step.
 async fn watching_disk<T>(
     shared: &Shared,
     spec: &ContainerSpec,

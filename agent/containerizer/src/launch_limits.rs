@@ -10,16 +10,16 @@ use crate::framework_permits::FrameworkPermits;
 
 pub(crate) use fetch_slots::FetchSlots;
 
-/// Maximum number of launches that create directories and cgroups at the same time. More would not be faster, because
-/// the kernel does most of that work under one lock.
+/// Maximum number of launches that create directories and cgroups at the same time. More would not
+/// be faster, because the kernel does most of that work under one lock.
 const LAUNCHES_AT_ONCE: usize = 8;
 
 /// Limits on concurrent launches.
 #[derive(Debug)]
 pub(crate) struct LaunchLimits {
     total: Semaphore,
-    /// Limits how many launches of each role and principal may hold or wait for a permit of the `total` semaphore.
-    /// Otherwise a thousand launches of one team would delay all other teams.
+    /// Limits how many launches of each role and principal may hold or wait for a permit of the
+    /// `total` semaphore. Otherwise a thousand launches of one team would delay all other teams.
     per_framework: FrameworkPermits,
     pub(crate) fetches: FetchSlots,
 }
@@ -37,8 +37,9 @@ impl Default for LaunchLimits {
 impl LaunchLimits {
     /// Waits for the permits that a launch needs for a blocking step.
     ///
-    /// A launch with volumes takes no permit of the `total` semaphore. Such a launch looks up paths and changes owners
-    /// in directories that running tasks can keep locked for hours, which must not delay other principals.
+    /// A launch with volumes takes no permit of the `total` semaphore. Such a launch looks up paths
+    /// and changes owners in directories that running tasks can keep locked for hours, which must
+    /// not delay other principals.
     pub(crate) async fn acquire(
         &self,
         framework: &FrameworkId,

@@ -18,7 +18,8 @@ use crate::mailbox::Mailboxes;
 /// Name of the launcher's socket in the runtime directory.
 pub const LAUNCHER_SOCKET: &str = "launcher.sock";
 
-/// Maximum number of connection attempts. The pause between attempts doubles each time, and all pauses add up to 0.3 s.
+/// Maximum number of connection attempts. The pause between attempts doubles each time, and all
+/// pauses add up to 0.3 s.
 const ATTEMPTS: u32 = 6;
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 
@@ -62,8 +63,8 @@ impl LauncherLink {
         }
     }
 
-    /// Returns the client. If there is no connection, connects first, and starts or upgrades the launcher if necessary.
-    /// Connecting blocks for milliseconds.
+    /// Returns the client. If there is no connection, connects first, and starts or upgrades the
+    /// launcher if necessary. Connecting blocks for milliseconds.
     pub(crate) fn client(&self) -> Result<Arc<LauncherClient>, SpawnError> {
         let mut current = self.current.lock();
         if let Some(connection) = &*current
@@ -97,9 +98,9 @@ impl LauncherLink {
         Ok(client)
     }
 
-    /// Connects to the launcher, and starts it if necessary. Retries after a failure, because the launcher may die
-    /// during the attempt, or because a child of a dead launcher may still hold the lock file that a new launcher
-    /// needs.
+    /// Connects to the launcher, and starts it if necessary. Retries after a failure, because the
+    /// launcher may die during the attempt, or because a child of a dead launcher may still hold
+    /// the lock file that a new launcher needs.
     fn connect(&self) -> Result<Connection, SpawnError> {
         let mut pause = FIRST_PAUSE;
         for _ in 1..ATTEMPTS {
@@ -123,7 +124,8 @@ impl LauncherLink {
         let on_event = {
             let (alive, mailboxes) = (Arc::clone(&alive), self.mailboxes.clone());
             move |event| {
-                // Mark the connection as dead before notifying containers, so that they do not reuse it.
+                // Mark the connection as dead before notifying containers, so that they do not
+                // reuse it.
                 if event == Event::Disconnected && alive.swap(false, Ordering::AcqRel) {
                     tracing::warn!("lost the connection to the launcher");
                 }
@@ -135,7 +137,8 @@ impl LauncherLink {
         Ok(Connection { client: Arc::new(client), alive })
     }
 
-    /// Upgrades the launcher to the configured binary. If the launcher dies meanwhile, returns a new connection.
+    /// Upgrades the launcher to the configured binary. If the launcher dies meanwhile, returns a
+    /// new connection.
     fn upgrade(&self, client: &LauncherClient) -> Option<Result<Connection, SpawnError>> {
         match self.launcher.upgrade(client) {
             Ok(Upgrade::Current) => None,
@@ -171,7 +174,8 @@ impl LauncherLink {
     pub(crate) fn shut_down(&self) -> Result<(), ClientError> {
         let current = self.current.lock();
         let Some(connection) = &*current else { return Ok(()) };
-        // Mark the connection as dead first, so that the expected disconnect is not logged as a warning.
+        // Mark the connection as dead first, so that the expected disconnect is not logged as a
+        // warning.
         if !connection.alive.swap(false, Ordering::AcqRel) {
             return Ok(());
         }

@@ -21,7 +21,8 @@ pub fn volumes(work_dir: &Path, resources: &Resources) -> Vec<PathBuf> {
     BTreeSet::from_iter(roles.flat_map(entries).chain(list_named(work_dir))).into_iter().collect()
 }
 
-/// Returns the additional disks without the directory `volumes`, which each start of the agent creates.
+/// Returns the additional disks without the directory `volumes`, which each start of the agent
+/// creates.
 pub fn missing_disks(work_dir: &Path, resources: &Resources) -> BTreeSet<PathBuf> {
     let mut roots = additional_roots(work_dir, resources);
     roots.retain(|root| !root.join("volumes").is_dir());
@@ -49,8 +50,8 @@ pub fn remove_container_files(work_dir: &Path) -> Result<(), RemovalError> {
     names.into_iter().try_for_each(|name| empty_directory(&work_dir.join(name)))
 }
 
-/// Deletes the content of a directory, which may be missing or a mount point. Follows no link inside the directory, so a
-/// sandbox's link to a volume is harmless.
+/// Deletes the content of a directory, which may be missing or a mount point. Follows no link
+/// inside the directory, so a sandbox's link to a volume is harmless.
 ///
 /// # Errors
 /// A file cannot be deleted, or the directory contains a mount point.

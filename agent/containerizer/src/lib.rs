@@ -1,13 +1,15 @@
-//! Creates, supervises and destroys the containers of an agent. [`Containerizer`] is the entry point.
+//! Creates, supervises and destroys the containers of an agent. [`Containerizer`] is the entry
+//! point.
 //!
 //! ```text
 //!  launch ─▶ preparing ─▶ requested ─▶ running ─▶ ended
 //!                └────────────┴───────────┴─────────┴── destroy ─▶ gone
 //! ```
 //!
-//! The containerizer carries out requests and reports [events](mezzo_agent_container::ContainerEvent); the agent's core makes all
-//! decisions. In particular, a container is destroyed only on request, even after an exit, a failed launch or a breached limit.
-//! `mezzo-launcher` creates the processes and outlives the agent.
+//! The containerizer carries out requests and reports
+//! [events](mezzo_agent_container::ContainerEvent); the agent's core makes all decisions. In
+//! particular, a container is destroyed only on request, even after an exit, a failed launch or a
+//! breached limit. `mezzo-launcher` creates the processes and outlives the agent.
 //!
 //! | Module | Contents |
 //! |---|---|

@@ -1,6 +1,7 @@
 //! The life cycle of one container, which one async task supervises.
 //!
-//! This file has the main loop and the running state. `launching` and `ending` have the states before and after it.
+//! This file has the main loop and the running state. `launching` and `ending` have the states
+//! before and after it.
 
 mod destroy;
 mod ending;
@@ -41,7 +42,8 @@ const UPDATE_GRACE_PERIOD: Duration = Duration::from_secs(1);
 pub(crate) enum State {
     /// The launch request has not been sent to the launcher, or the launch failed.
     NotStarted,
-    /// The launch request was sent to the launcher, which has not reported yet whether the command started.
+    /// The launch request was sent to the launcher, which has not reported yet whether the command
+    /// started.
     Requested,
     Running(Process),
     /// The container is a pod, which has no command, and is ready for its tasks.
@@ -65,12 +67,12 @@ pub(crate) struct ContainerTask {
     exit_watch: ExitWatch,
     /// True once a breached limit was reported. At most one breach is reported per container.
     limitation_reported: bool,
-    /// The command's output pipes and log files. They are held open while the container is killed, so that the output
-    /// left in the pipes can still be written to the logs.
+    /// The command's output pipes and log files. They are held open while the container is killed,
+    /// so that the output left in the pipes can still be written to the logs.
     last_output: Option<OutputSaver>,
     checks: JoinSet<()>,
-    /// Counts of the forks that failed because of a process limit. The counts are read before the first health probe,
-    /// and again at each failed probe.
+    /// Counts of the forks that failed because of a process limit. The counts are read before the
+    /// first health probe, and again at each failed probe.
     refused_forks: Arc<RefusedForks>,
     /// True once this run of the agent has started a probe of the health check.
     has_probed_health: bool,
@@ -80,7 +82,8 @@ pub(crate) struct ContainerTask {
 }
 
 impl ContainerTask {
-    /// Creates the supervisor of a container. Returns `None` if the container already has a supervisor.
+    /// Creates the supervisor of a container. Returns `None` if the container already has a
+    /// supervisor.
     pub(crate) fn new(shared: &Arc<Shared>, id: ContainerId, sandbox: PathBuf) -> Option<Self> {
         let destroy_requested = CancellationToken::new();
         Some(ContainerTask {
@@ -136,15 +139,16 @@ impl ContainerTask {
     async fn handle(&mut self, message: Message) {
         use State::{Requested, Running};
         match (message, self.state) {
-            // Ignore the loss of a launcher if the connection that carried this container's launch request is still
-            // open. The message is then about an earlier launcher, which died while the launch was being prepared.
+            // Ignore the loss of a launcher if the connection that carried this container's launch
+            // request is still open. The message is then about an earlier launcher, which died
+            // while the launch was being prepared.
             (Message::LauncherLost, _)
                 if self.request.launcher.upgrade().is_some_and(|client| client.is_connected()) => {}
             (Message::Signal(signal), Running(process)) => self.signal(process, signal),
             (Message::Signal(signal), Requested) => self.defer_signal(signal),
             (Message::Check(check), Running(process)) => self.check(process, *check),
-            // Defer a resource update that has volumes. Volumes can be mounted inside the container only once its
-            // process exists.
+            // Defer a resource update that has volumes. Volumes can be mounted inside the container
+            // only once its process exists.
             (Message::Update(update), Requested) if update.has_volumes() => {
                 self.defer_update(*update)
             }
@@ -175,8 +179,9 @@ impl ContainerTask {
         matches!(self.state, State::Requested | State::Running(_))
     }
 
-    /// Changes the container's state. In `Running`, makes the container's process known to the isolators and starts
-    /// watching for exceeded limits. Any other state clears the process and stops the watch.
+    /// Changes the container's state. In `Running`, makes the container's process known to the
+    /// isolators and starts watching for exceeded limits. Any other state clears the process and
+    /// stops the watch.
     fn set_state(&mut self, state: State) {
         self.state = state;
         if matches!(state, State::NotStarted | State::Ended) {
@@ -258,15 +263,15 @@ impl ContainerTask {
         let (framework, has_volumes) = (update.framework.clone(), update.has_volumes());
         let tenant = self.container().map(|container| container.tenant.clone()).unwrap_or_default();
         let limits = &self.shared.launch_limits;
-        // Linking volumes blocks a thread for as long as the executor keeps its sandbox locked. An update with volumes
-        // therefore counts towards the same concurrency limits as a launch.
+        // Linking volumes blocks a thread for as long as the executor keeps its sandbox locked. An
+        // update with volumes therefore counts towards the same concurrency limits as a launch.
         let permits = || async {
             if has_volumes { Some(limits.acquire(&framework, &tenant, true).await) } else { None }
         };
         let apply = update.apply(Arc::clone(&self.shared), self.id.clone());
         let applying = blocking::run_limited(apply, permits);
-        // The container's own processes may hold the lock that the update waits for. The kill must therefore not wait
-        // for the update.
+        // The container's own processes may hold the lock that the update waits for. The kill must
+        // therefore not wait for the update.
         let (destroy_requested, id, shared) = (&self.destroy_requested, &self.id, &self.shared);
         let kill_on_request = async {
             destroy_requested.cancelled().await;

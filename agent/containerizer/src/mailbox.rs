@@ -12,7 +12,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::Process;
 
-/// A message to the async task that supervises a container: a request from the agent, or an event from the launcher.
+/// A message to the async task that supervises a container: a request from the agent, or an event
+/// from the launcher.
 #[derive(Debug)]
 pub(crate) enum Message {
     Signal(i32),
@@ -39,11 +40,11 @@ pub(crate) struct Update {
     pub(crate) resize_seq: u64,
 }
 
-/// Capacity of a mailbox. The launcher sends only a few events per container, but a framework can cause any number of
-/// signals.
+/// Capacity of a mailbox. The launcher sends only a few events per container, but a framework can
+/// cause any number of signals.
 const MAILBOX_SIZE: usize = 64;
-/// Number of places in a container's mailbox that signals and checks may not use. They stay free for the messages that
-/// must not be lost: launcher events, resource updates and destroy requests.
+/// Number of places in a container's mailbox that signals and checks may not use. They stay free
+/// for the messages that must not be lost: launcher events, resource updates and destroy requests.
 const RESERVED_FOR_EVENTS: usize = 32;
 
 /// The mailboxes of all containers.
@@ -56,15 +57,15 @@ struct Table {
     by_container: HashMap<ContainerId, (mpsc::Sender<Message>, CancellationToken)>,
     /// Launcher events that arrived during recovery, for containers that have no mailbox yet.
     early_events: HashMap<ContainerId, Vec<Message>>,
-    /// True if the connection to the launcher was lost during recovery. Containers that are registered later must be
-    /// notified too.
+    /// True if the connection to the launcher was lost during recovery. Containers that are
+    /// registered later must be notified too.
     launcher_lost: bool,
     recovery_ended: bool,
 }
 
 impl Mailboxes {
-    /// Creates the mailbox of a container. Returns `None` if it exists already. Sending [`Message::Destroy`] also cancels
-    /// `destroy_requested`.
+    /// Creates the mailbox of a container. Returns `None` if it exists already. Sending
+    /// [`Message::Destroy`] also cancels `destroy_requested`.
     pub(crate) fn add(
         &self,
         id: ContainerId,
@@ -111,13 +112,13 @@ impl Mailboxes {
         push(mailbox, message)
     }
 
-    /// Sends a launcher event to a container's mailbox. During recovery, keeps the event for later if the container has
-    /// no mailbox yet.
+    /// Sends a launcher event to a container's mailbox. During recovery, keeps the event for later
+    /// if the container has no mailbox yet.
     fn send_to(&self, id: String, message: Message) {
         let mut table = self.0.lock();
         match table.by_container.get(id.as_str()) {
-            // Ignore the result: `push` fails for a closed mailbox, but then the container has ended and needs no more
-            // events.
+            // Ignore the result: `push` fails for a closed mailbox, but then the container has
+            // ended and needs no more events.
             Some((mailbox, _)) => {
                 push(mailbox, message);
             }
@@ -134,8 +135,8 @@ impl Mailboxes {
         }
     }
 
-    /// Forwards an event of the launcher to the mailbox of the affected container. Runs on the thread that reads from
-    /// the connection to the launcher.
+    /// Forwards an event of the launcher to the mailbox of the affected container. Runs on the
+    /// thread that reads from the connection to the launcher.
     pub(crate) fn deliver(&self, event: Event) {
         match event {
             Event::Started { container, pid, start_time_ticks } => {
@@ -155,15 +156,16 @@ impl Mailboxes {
     }
 }
 
-/// Queues a message in a container's mailbox. If the mailbox is nearly full, the new message is dropped if it is a
-/// signal, and rejected if it is a check. Returns `false` if the mailbox is closed or a check was rejected.
+/// Queues a message in a container's mailbox. If the mailbox is nearly full, the new message is
+/// dropped if it is a signal, and rejected if it is a check. Returns `false` if the mailbox is
+/// closed or a check was rejected.
 fn push(mailbox: &mpsc::Sender<Message>, message: Message) -> bool {
     if matches!(message, Message::Signal(_)) && mailbox.capacity() <= RESERVED_FOR_EVENTS {
         tracing::warn!(?message, "dropped a signal: too many are queued for the container");
         return !mailbox.is_closed();
     }
-    // The mailbox is nearly full. Reject the check instead of dropping it silently, so that the caller does not wait
-    // for a result.
+    // The mailbox is nearly full. Reject the check instead of dropping it silently, so that the
+    // caller does not wait for a result.
     if matches!(message, Message::Check(_)) && mailbox.capacity() <= RESERVED_FOR_EVENTS {
         return false;
     }

@@ -54,7 +54,8 @@ impl fmt::Debug for NetworkSettings {
 pub struct NamespaceKey(pub Arc<[u8]>);
 
 impl NamespaceKey {
-    /// Returns the issuer of the tokens that are valid in the namespace of `container`, and nowhere else.
+    /// Returns the issuer of the tokens that are valid in the namespace of `container`, and nowhere
+    /// else.
     pub fn tokens(&self, container: &str) -> ExecutorTokens {
         ExecutorTokens::new(&[&self.0, container.as_bytes()].concat())
     }
@@ -87,7 +88,8 @@ impl OwnNetwork {
         !self.attachment.interfaces.iter().all(Interface::is_built_in)
     }
 
-    /// Returns the request that a container with the same networks would make, without port mappings.
+    /// Returns the request that a container with the same networks would make, without port
+    /// mappings.
     pub(crate) fn mode(&self) -> NetworkMode {
         let request = |interface: &Interface| NetworkRequest {
             name: interface.network.clone(),
@@ -122,7 +124,8 @@ impl ContainerNetworks {
         Ok(())
     }
 
-    /// Creates the namespace that `request` asks for. Returns `None` for the host's network. Cancel-safe.
+    /// Creates the namespace that `request` asks for. Returns `None` for the host's network.
+    /// Cancel-safe.
     pub(crate) async fn attach(
         &self,
         config: &ContainerizerConfig,
@@ -163,7 +166,8 @@ impl ContainerNetworks {
         Ok(Some(OwnNetwork::new(settings, attachment, namespace)))
     }
 
-    /// Opens the namespace of `parent` for a nested container. Returns `None` for the host's network.
+    /// Opens the namespace of `parent` for a nested container. Returns `None` for the host's
+    /// network.
     pub(crate) fn join(
         &self,
         config: &ContainerizerConfig,
@@ -218,7 +222,8 @@ fn namespace_owner(id: &ContainerId) -> Option<&str> {
     id.as_str().split('.').next()
 }
 
-/// Reports the state of `network` now, before the agent registers, and then until the networks are dropped.
+/// Reports the state of `network` now, before the agent registers, and then until the networks are
+/// dropped.
 fn report_problem(
     network: &'static str,
     mut problem: watch::Receiver<Option<String>>,
@@ -258,7 +263,8 @@ fn membership(network: &NetworkRequest, spec: &ContainerSpec) -> Membership {
     }
 }
 
-/// Describes a namespace for status updates. The list is never empty, because an empty list means the host's network.
+/// Describes a namespace for status updates. The list is never empty, because an empty list means
+/// the host's network.
 pub(crate) fn network_infos(attachment: &Attachment) -> Vec<v1::NetworkInfo> {
     if attachment.interfaces.is_empty() {
         return vec![v1::NetworkInfo { name: Some(NO_NETWORK.to_owned()), ..Default::default() }];

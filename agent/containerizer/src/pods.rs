@@ -1,7 +1,8 @@
-//! The table of pods. A pod is a container without a process: its tasks share its network, host name and sandbox.
+//! The table of pods. A pod is a container without a process: its tasks share its network, host
+//! name and sandbox.
 //!
-//! A file marks each pod that is ready, so that a restarted agent can tell it from an interrupted launch. The file
-//! contains the host name and a line feed.
+//! A file marks each pod that is ready, so that a restarted agent can tell it from an interrupted
+//! launch. The file contains the host name and a line feed.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -44,7 +45,8 @@ impl Pods {
         Ok(())
     }
 
-    /// Adds the container if an earlier run of the agent has left it as a ready pod. Otherwise returns false.
+    /// Adds the container if an earlier run of the agent has left it as a ready pod. Otherwise
+    /// returns false.
     pub(crate) fn recover(&self, id: &ContainerId) -> bool {
         let text = fs::read_to_string(self.path(id)).unwrap_or_default();
         let Some(name) = text.strip_suffix('\n') else { return false };

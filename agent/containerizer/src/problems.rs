@@ -1,4 +1,5 @@
-//! Collects the problems that keep the machine from running new containers, for the agent to report to the master.
+//! Collects the problems that keep the machine from running new containers, for the agent to report
+//! to the master.
 
 use mezzo_types::{AgentProblems, ProblemKind};
 use tokio::sync::watch;
@@ -15,10 +16,11 @@ impl Problems {
         Problems { current: watch::Sender::default(), tolerates_broken_networks }
     }
 
-    /// Reports a problem, or its end if `message` is `None`. The message gives the cause and the remedy.
+    /// Reports a problem, or its end if `message` is `None`. The message gives the cause and the
+    /// remedy.
     ///
-    /// Each change goes to the master and to the schedulers, so the message must not contain a figure that keeps
-    /// changing. Repeating a call has no effect.
+    /// Each change goes to the master and to the schedulers, so the message must not contain a
+    /// figure that keeps changing. Repeating a call has no effect.
     pub(crate) fn set(&self, kind: ProblemKind, message: Option<String>) {
         let kind = match kind {
             ProblemKind::Network(name) if self.tolerates_broken_networks => {

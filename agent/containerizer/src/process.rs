@@ -1,5 +1,5 @@
-//! The first process of a container. The agent is not its parent and cannot call wait(2) for it, so the agent watches
-//! it through a pidfd.
+//! The first process of a container. The agent is not its parent and cannot call wait(2) for it, so
+//! the agent watches it through a pidfd.
 
 use std::fs::{self, File};
 use std::future;
@@ -23,14 +23,14 @@ const INIT_NAME: &str = "mezzo-init";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Process {
     pub pid: i32,
-    /// Start time of the process (field 22 of `/proc/PID/stat`), which distinguishes it from a later process with the
-    /// same pid.
+    /// Start time of the process (field 22 of `/proc/PID/stat`), which distinguishes it from a
+    /// later process with the same pid.
     pub start_time_ticks: u64,
 }
 
 impl Process {
-    /// Returns the namespaces that the process does not share with the agent. All fields of the result are `false` if
-    /// the process has ended.
+    /// Returns the namespaces that the process does not share with the agent. All fields of the
+    /// result are `false` if the process has ended.
     pub(crate) fn namespaces(self) -> Namespaces {
         let is_private = |name| {
             let agent = fs::read_link(format!("/proc/self/ns/{name}")).ok();
@@ -63,16 +63,16 @@ impl Process {
             .and(file)
     }
 
-    /// Finds the init of a container whose launcher died during the launch. Returns `None` if the init does not exist,
-    /// or not yet.
+    /// Finds the init of a container whose launcher died during the launch. Returns `None` if the
+    /// init does not exist, or not yet.
     pub(crate) fn find_init(cgroup: &ContainerCgroup) -> Option<Self> {
         let pids = cgroup.pids().unwrap_or_default();
         let inits = pids.into_iter().filter(|pid| {
             let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
             name.trim_end() == INIT_NAME
         });
-        // Take the oldest process named `mezzo-init`. A task can give its own processes that name, but they all start
-        // later than the real init. A task cannot rename the real init.
+        // Take the oldest process named `mezzo-init`. A task can give its own processes that name,
+        // but they all start later than the real init. A task cannot rename the real init.
         inits
             .filter_map(|pid| {
                 let start_time_ticks = mezzo_agent_sys::start_time(pid).ok()?;
@@ -83,16 +83,17 @@ impl Process {
 
     /// Opens the command's output pipes and log files. Returns `None` if the process has ended.
     ///
-    /// May block until the task is killed: opening a pipe needs the pipe's kernel lock, which a task can hold
-    /// indefinitely with splice(2).
+    /// May block until the task is killed: opening a pipe needs the pipe's kernel lock, which a
+    /// task can hold indefinitely with splice(2).
     pub(crate) fn last_output(self) -> io::Result<Option<LastOutput>> {
         let output = LastOutput::of(self.pid);
-        // The files were opened by pid, so check afterwards that the process still runs. Otherwise the pid may have
-        // been reused, and the files may belong to another process.
+        // The files were opened by pid, so check afterwards that the process still runs. Otherwise
+        // the pid may have been reused, and the files may belong to another process.
         Ok(self.open()?.map(|_| output))
     }
 
-    /// Sends a signal, which the container's init forwards to the command. Does nothing if the process has ended.
+    /// Sends a signal, which the container's init forwards to the command. Does nothing if the
+    /// process has ended.
     pub(crate) fn signal(self, signal: i32) -> io::Result<()> {
         let Some(pidfd) = self.open()? else { return Ok(()) };
         let signal =
@@ -124,16 +125,16 @@ impl ExitWatch {
     /// Waits until the process has ended. Cancel-safe.
     pub(crate) async fn wait_for_exit(&mut self) {
         match &self.0 {
-            // A pidfd becomes readable when the process ends, and stays readable. An error from tokio is ignored and
-            // also ends the wait.
+            // A pidfd becomes readable when the process ends, and stays readable. An error from
+            // tokio is ignored and also ends the wait.
             Some(process) => drop(process.readable().await),
             None => future::pending().await,
         }
     }
 }
 
-/// Reads the file in which the container's init records the command's exit status. Returns [`CommandExit::Unknown`] if the
-/// file has no status.
+/// Reads the file in which the container's init records the command's exit status. Returns
+/// [`CommandExit::Unknown`] if the file has no status.
 pub(crate) fn recorded_exit(exit_file: &Path) -> CommandExit {
     match File::open(exit_file).and_then(|file| read_exit_file(&file)) {
         Ok(Some(status)) => CommandExit::Status(status),

@@ -1,4 +1,5 @@
-//! Manages the images of containers: protects their layers from garbage collection, and creates their writable layers.
+//! Manages the images of containers: protects their layers from garbage collection, and creates
+//! their writable layers.
 //!
 //! ```text
 //! WORK_DIR/images/                      the image store
@@ -26,9 +27,9 @@ pub const IMAGES: &str = "images";
 /// Directory of the writable layers, in the work directory.
 pub(crate) const WRITABLE_LAYERS: &str = "rootfs";
 
-/// Id of an extra overlay layer that the agent stacks on top of every image. The layer contains the mount points
-/// (`/proc`, `/sys`, …), so they need not be created for each container. It also hides any symbolic links that an image
-/// has at those paths.
+/// Id of an extra overlay layer that the agent stacks on top of every image. The layer contains the
+/// mount points (`/proc`, `/sys`, …), so they need not be created for each container. It also hides
+/// any symbolic links that an image has at those paths.
 const MOUNT_POINT_LAYER: u64 = 0;
 const MOUNT_POINT_DIRECTORIES: [&str; 5] = ["/proc", "/sys", "/dev", "/etc", SANDBOX_IN_IMAGE];
 /// Network configuration files that the agent provides to containers.
@@ -51,7 +52,8 @@ pub(crate) enum ProvisionError {
 #[derive(Debug)]
 pub(crate) struct WritableLayer {
     pub(crate) path: PathBuf,
-    /// True for a privileged container, whose layer is owned by the host's root instead of a mapped user id.
+    /// True for a privileged container, whose layer is owned by the host's root instead of a mapped
+    /// user id.
     pub(crate) is_privileged: bool,
 }
 
@@ -59,8 +61,8 @@ pub(crate) struct WritableLayer {
 pub(crate) struct Provisioner {
     images: Images,
     directory: PathBuf,
-    /// Containers that may need cleanup, because they may have a directory of writable layers or may protect images
-    /// from garbage collection.
+    /// Containers that may need cleanup, because they may have a directory of writable layers or
+    /// may protect images from garbage collection.
     containers: Mutex<BTreeSet<ContainerId>>,
     has_mount_points: AtomicBool,
 }
@@ -115,8 +117,8 @@ impl Provisioner {
         overlay
     }
 
-    /// Creates the writable layer of a container's root file system. `owner` holds the host's user and group id of the
-    /// container's root user.
+    /// Creates the writable layer of a container's root file system. `owner` holds the host's user
+    /// and group id of the container's root user.
     pub(crate) fn create_root_layer(
         &self,
         id: &ContainerId,
@@ -130,8 +132,8 @@ impl Provisioner {
         create_writable_layer(&self.create_directory(id)?, owner)
     }
 
-    /// Creates the writable layer of an image volume (an image mounted as a volume), and returns the overlay to mount.
-    /// `number` distinguishes the image volumes of one container.
+    /// Creates the writable layer of an image volume (an image mounted as a volume), and returns
+    /// the overlay to mount. `number` distinguishes the image volumes of one container.
     pub(crate) fn volume_overlay(
         &self,
         id: &ContainerId,
@@ -153,20 +155,22 @@ impl Provisioner {
         }
     }
 
-    /// Returns the writable layer of a container's root file system, or `None` if it uses the host's file system.
+    /// Returns the writable layer of a container's root file system, or `None` if it uses the
+    /// host's file system.
     pub(crate) fn writable_layer(&self, id: &ContainerId) -> Option<WritableLayer> {
         let path = self.directory_of(id).join(OVERLAY_UPPER);
         let is_privileged = fs::symlink_metadata(&path).ok()?.uid() == 0;
         Some(WritableLayer { path, is_privileged })
     }
 
-    /// Returns whether the container may have images or a directory that [`release`](Self::release) must clean up.
+    /// Returns whether the container may have images or a directory that [`release`](Self::release)
+    /// must clean up.
     pub(crate) fn needs_release(&self, id: &ContainerId) -> bool {
         self.containers.lock().contains(id)
     }
 
-    /// Releases the images of a container that has no processes left, and removes its writable layers. Blocks until all
-    /// their files are removed.
+    /// Releases the images of a container that has no processes left, and removes its writable
+    /// layers. Blocks until all their files are removed.
     pub(crate) fn release(&self, id: &ContainerId) {
         self.containers.lock().remove(id);
         self.images.release(id.as_str());
@@ -181,11 +185,12 @@ impl Provisioner {
         }
     }
 
-    /// Recovers after a restart of the agent: only the images of the `live` containers stay protected from garbage
-    /// collection. Returns the containers that are not live but still have a directory. The caller must
-    /// [`release`](Self::release) those containers.
+    /// Recovers after a restart of the agent: only the images of the `live` containers stay
+    /// protected from garbage collection. Returns the containers that are not live but still have a
+    /// directory. The caller must [`release`](Self::release) those containers.
     pub(crate) fn recover(&self, live: &BTreeSet<String>) -> Vec<ContainerId> {
-        // The image store cannot be opened on a full disk, which is when the writable layers most need removing.
+        // The image store cannot be opened on a full disk, which is when the writable layers most
+        // need removing.
         let holders = self.images.recover(live).inspect_err(|error| {
             tracing::error!(error = chain(error).to_string(), "could not open the image store");
         });
@@ -201,16 +206,16 @@ impl Provisioner {
 /// Creates the upper and the work directory of an overlay in `directory`.
 fn create_writable_layer(directory: &Path, owner: FileOwner) -> Result<(), ProvisionError> {
     let upper = directory.join(OVERLAY_UPPER);
-    // Set the mode and the owner of the upper directory, because overlayfs gives them to the root directory of the
-    // mount.
+    // Set the mode and the owner of the upper directory, because overlayfs gives them to the root
+    // directory of the mount.
     create_readable(&upper)
         .and_then(|()| chown(&upper, Some(owner.uid), Some(owner.gid)))
         .and_then(|()| fs::create_dir(directory.join(OVERLAY_WORK)))
         .map_err(create_error(&upper))
 }
 
-/// Creates the mount points in the top layer. Existing entries are kept, so concurrent and interrupted calls do no
-/// harm.
+/// Creates the mount points in the top layer. Existing entries are kept, so concurrent and
+/// interrupted calls do no harm.
 fn create_mount_points(layer: &Path) -> io::Result<()> {
     let in_layer = |path: &Path| layer.join(path.strip_prefix("/").unwrap_or(path));
     for directory in MOUNT_POINT_DIRECTORIES {

@@ -23,7 +23,8 @@ use crate::process::recorded_exit;
 use crate::shared::Shared;
 use crate::{Container, Process, StartError, span};
 
-/// Maximum number of retries if the launcher dies while the recovery asks it for its list of containers.
+/// Maximum number of retries if the launcher dies while the recovery asks it for its list of
+/// containers.
 const LIST_RETRIES_MAX: u32 = 3;
 
 /// A container that the agent's previous run left behind.
@@ -32,7 +33,8 @@ pub(crate) struct RecoveredContainer {
     pub(crate) observed: ObservedState,
     /// Path of the sandbox; empty if the container has no checkpoint record.
     pub(crate) sandbox: PathBuf,
-    /// True if the launcher that is running now is the parent of the container's process, and so will report its exit.
+    /// True if the launcher that is running now is the parent of the container's process, and so
+    /// will report its exit.
     pub(crate) has_launcher: bool,
     pub(crate) span: Span,
 }
@@ -59,8 +61,8 @@ impl RecoveredContainer {
     }
 }
 
-/// Finds the containers of the agent's previous run, and registers them with the isolators, the GPU allocator and eBPF
-/// accounting. Blocks.
+/// Finds the containers of the agent's previous run, and registers them with the isolators, the GPU
+/// allocator and eBPF accounting. Blocks.
 pub(crate) async fn recover(
     shared: Arc<Shared>,
     mut records: Vec<ContainerRecord>,
@@ -82,8 +84,8 @@ pub(crate) async fn recover(
     }
 
     let accounts = Vec::from_iter(records.iter().filter_map(|record| account(&shared, record)));
-    // eBPF accounting normally starts after recovery. Start it now if a container has ended with an unknown exit
-    // status, because the eBPF program may have recorded that status.
+    // eBPF accounting normally starts after recovery. Start it now if a container has ended with an
+    // unknown exit status, because the eBPF program may have recorded that status.
     if recovered.iter().any(|container| {
         matches!(container.observed, ObservedState::Ended { exit: CommandExit::Unknown, .. })
     }) {
@@ -99,7 +101,8 @@ pub(crate) async fn recover(
     Ok(recovered)
 }
 
-/// Loads the plugins' records of the `recovered` containers. The plugins are synchronized later, in the background.
+/// Loads the plugins' records of the `recovered` containers. The plugins are synchronized later, in
+/// the background.
 fn recover_plugins(shared: &Shared, recovered: &[RecoveredContainer]) {
     let describe = |RecoveredContainer { id, sandbox, .. }: &RecoveredContainer| {
         let mut described = plugin::v1::Container {
@@ -138,8 +141,8 @@ async fn recover_networks(
     Ok(())
 }
 
-/// Finds all containers of the agent's previous run. A container is found if it has a checkpoint record, is in the
-/// launcher's list, or has a cgroup.
+/// Finds all containers of the agent's previous run. A container is found if it has a checkpoint
+/// record, is in the launcher's list, or has a cgroup.
 fn find_all(
     shared: &Shared,
     records: &[ContainerRecord],
@@ -170,16 +173,16 @@ fn list_launcher_containers(shared: &Shared) -> Result<Vec<launcher::Container>,
     let mut retries = 0;
     loop {
         match shared.link.client().map_err(StartError::Launcher)?.list() {
-            // The launcher died during the call, so retry with a new launcher. The new launcher lists no containers,
-            // which is correct because it has no children.
+            // The launcher died during the call, so retry with a new launcher. The new launcher
+            // lists no containers, which is correct because it has no children.
             Err(ClientError::Disconnected) if retries < LIST_RETRIES_MAX => retries += 1,
             result => return result.map_err(StartError::List),
         }
     }
 }
 
-/// Determines the state of one container after a restart of the agent, and registers its cgroup and its GPUs. `listed`
-/// is the container's entry in the launcher's list.
+/// Determines the state of one container after a restart of the agent, and registers its cgroup and
+/// its GPUs. `listed` is the container's entry in the launcher's list.
 fn find(
     shared: &Shared,
     id: ContainerId,
@@ -260,8 +263,8 @@ fn observe_without_launcher(
     record: Option<&ContainerRecord>,
     cgroup: Option<&ContainerCgroup>,
 ) -> io::Result<ObservedState> {
-    // Take the process from the container's record. If the record has no pid, search the cgroup: a launcher may have
-    // started the process and died before it reported the pid.
+    // Take the process from the container's record. If the record has no pid, search the cgroup: a
+    // launcher may have started the process and died before it reported the pid.
     let process = record
         .filter(|record| record.pid > 0)
         .map(|record| Process { pid: record.pid, start_time_ticks: record.start_time_ticks })
@@ -273,8 +276,9 @@ fn observe_without_launcher(
     }
     let exit_file = shared.exit_path(id);
     Ok(match (process, recorded_exit(&exit_file)) {
-        // No process and no exit status were found, but the file for the exit status exists. The agent creates that
-        // file just before it sends the launch request, so the command may have run.
+        // No process and no exit status were found, but the file for the exit status exists. The
+        // agent creates that file just before it sends the launch request, so the command may have
+        // run.
         (None, CommandExit::Unknown) if exit_file.exists() => {
             let message = "the agent and its launcher both exited while starting the command, so it \
                  is unknown whether the command ran; launch the task again";
@@ -311,8 +315,9 @@ fn account(
     Some((owner, container.cgroup.clone(), grant))
 }
 
-/// Completes a recovered container's state with events that happened while the agent was down. Takes a missing exit
-/// status from eBPF accounting, and asks the isolators whether the container has exceeded a limit.
+/// Completes a recovered container's state with events that happened while the agent was down.
+/// Takes a missing exit status from eBPF accounting, and asks the isolators whether the container
+/// has exceeded a limit.
 fn add_missed_events(
     shared: &Shared,
     RecoveredContainer { id, observed, .. }: &mut RecoveredContainer,

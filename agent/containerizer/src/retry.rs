@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use mezzo_telemetry::chain;
 
-/// Maximum number of attempts. The pause between attempts doubles each time, and all pauses add up to 2.5 s.
+/// Maximum number of attempts. The pause between attempts doubles each time, and all pauses add up
+/// to 2.5 s.
 const ATTEMPTS: u32 = 8;
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 

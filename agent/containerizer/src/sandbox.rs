@@ -1,12 +1,14 @@
-//! Sandboxes: the working directories of tasks, which also hold their output. Each container has one sandbox, which
-//! Mesos calls a *run* of an executor.
+//! Sandboxes: the working directories of tasks, which also hold their output. Each container has
+//! one sandbox, which Mesos calls a *run* of an executor.
 //!
-//! The path is `<work_dir>/slaves/<agent>/frameworks/<framework>/executors/<executor>/runs/<container>`, as in Mesos,
-//! and `runs/latest` is a symbolic link to the newest run. The sandbox and its contents belong to the task's user, and
-//! the directories above it to the agent. Symbolic links that a task creates never lead the agent out of the sandbox.
+//! The path is
+//! `<work_dir>/slaves/<agent>/frameworks/<framework>/executors/<executor>/runs/<container>`, as in
+//! Mesos, and `runs/latest` is a symbolic link to the newest run. The sandbox and its contents
+//! belong to the task's user, and the directories above it to the agent. Symbolic links that a task
+//! creates never lead the agent out of the sandbox.
 //!
-//! The sandbox of a nested container is `runs/<parent>.<child>`. Mesos puts it inside the parent's sandbox, where the
-//! parent could replace it.
+//! The sandbox of a nested container is `runs/<parent>.<child>`. Mesos puts it inside the parent's
+//! sandbox, where the parent could replace it.
 //!
 //! - `log`, `rotation`: output is rotated by size while the task writes it.
 //! - `dropped`: output that could not be written is counted.
@@ -171,8 +173,8 @@ fn component<'a>(id_kind: &'static str, id: &'a str) -> Result<&'a str, SandboxE
 }
 
 impl Sandbox {
-    /// Makes the sandbox of a new run, with empty `stdout` and `stderr`, owned by `owner` (by the agent's user if
-    /// `None`).
+    /// Makes the sandbox of a new run, with empty `stdout` and `stderr`, owned by `owner` (by the
+    /// agent's user if `None`).
     pub fn create(
         work_dir: &Path,
         ids: &SandboxId,
@@ -182,15 +184,16 @@ impl Sandbox {
         let runs = path.parent().unwrap_or(work_dir);
         create_traversable(runs)
             .map_err(|source| SandboxError::Create { path: runs.to_owned(), source })?;
-        // A crash between creating a directory and setting its mode leaves the umask in effect. Only
-        // `runs` and the top directory can be closed on purpose.
+        // A crash between creating a directory and setting its mode leaves the umask in effect.
+        // Only `runs` and the top directory can be closed on purpose.
         let top = work_dir.join(SANDBOXES);
         for parent in runs.ancestors().skip(1).take_while(|parent| *parent != top.as_path()) {
             make_traversable(parent)
                 .map_err(|source| SandboxError::Create { path: parent.to_owned(), source })?;
         }
-        // Create the sandbox non-recursively, so that an existing directory is an error. The mode gives the group no
-        // access, because other users may be in the same group as the task's user.
+        // Create the sandbox non-recursively, so that an existing directory is an error. The mode
+        // gives the group no access, because other users may be in the same group as the task's
+        // user.
         DirBuilder::new()
             .mode(0o700)
             .create(&path)
@@ -207,9 +210,10 @@ impl Sandbox {
         Ok(Sandbox { path, directory, stdout, stderr })
     }
 
-    /// Makes the sandbox readable for every user inside a container with an image, because many entrypoints start as
-    /// root and then switch to another user. The parent directory gets mode 0700, which keeps the host's users out. The
-    /// container is not affected by that mode, because it reaches the sandbox through a mount.
+    /// Makes the sandbox readable for every user inside a container with an image, because many
+    /// entrypoints start as root and then switch to another user. The parent directory gets mode
+    /// 0700, which keeps the host's users out. The container is not affected by that mode, because
+    /// it reaches the sandbox through a mount.
     pub(crate) fn open_to_container(&self) -> Result<(), SandboxError> {
         let runs = self.path.parent().unwrap_or(&self.path);
         fs::set_permissions(runs, Permissions::from_mode(0o700))

@@ -1,6 +1,7 @@
 //! Seccomp filters, built from profiles in Docker's format, which Mesos also uses.
 //!
-//! - [`Filter`]: the program that the kernel runs before each system call of a process and its descendants;
+//! - [`Filter`]: the program that the kernel runs before each system call of a process and its
+//!   descendants;
 //! - `profile`: parses a profile and selects the rules that apply on this machine.
 
 mod profile;
@@ -17,11 +18,12 @@ use profile::Profile;
 
 /// Default profile of tasks.
 const TASK_PROFILE: &str = include_str!("seccomp/tasks.json");
-/// Minimal profile that a root task gets if it asks to run without seccomp. It only blocks the creation of user
-/// namespaces.
+/// Minimal profile that a root task gets if it asks to run without seccomp. It only blocks the
+/// creation of user namespaces.
 const ROOT_PROFILE: &str = include_str!("seccomp/root.json");
-/// Rules for tasks that run as an unprivileged user of the host. The kernel lets a user join every user namespace that
-/// this user has created, so a task could otherwise enter another task that runs `bwrap` or a web browser.
+/// Rules for tasks that run as an unprivileged user of the host. The kernel lets a user join every
+/// user namespace that this user has created, so a task could otherwise enter another task that
+/// runs `bwrap` or a web browser.
 const HOST_USER_PROFILE: &str = include_str!("seccomp/host_user.json");
 /// Profile of the agent, inherited by all its children.
 const AGENT_PROFILE: &str = include_str!("seccomp/agent.json");
@@ -59,12 +61,14 @@ pub enum ProfileError {
 impl Filter {
     /// Compiles a profile for tasks that may have `capabilities` (bit N is capability N).
     ///
-    /// The filter denies pidfd_getfd(2), whatever the profile says. `SO_PEERPIDFD` gives a task a pidfd for the peer of
-    /// a Unix socket, even in another PID namespace. With that call, the task could then take the descriptors of
-    /// another task of the same user, and reach its sandbox, volumes and secrets.
+    /// The filter denies pidfd_getfd(2), whatever the profile says. `SO_PEERPIDFD` gives a task a
+    /// pidfd for the peer of a Unix socket, even in another PID namespace. With that call, the task
+    /// could then take the descriptors of another task of the same user, and reach its sandbox,
+    /// volumes and secrets.
     ///
     /// # Errors
-    /// Fails if the profile is malformed or libseccomp rejects it. Unknown system calls are skipped.
+    /// Fails if the profile is malformed or libseccomp rejects it. Unknown system calls are
+    /// skipped.
     pub fn new(profile: &str, capabilities: u64) -> Result<Filter, ProfileError> {
         Filter::compile_for_task(serde_json::from_str(profile)?, capabilities)
     }
@@ -97,8 +101,9 @@ impl Filter {
         Ok(Filter { is_default: true, ..Filter::compile_for_task(profile, capabilities)? })
     }
 
-    /// Compiles the minimal filter that a root task gets if it asks to run without seccomp. The filter blocks the
-    /// creation of user namespaces, in which the task could lift its own cgroup limits.
+    /// Compiles the minimal filter that a root task gets if it asks to run without seccomp. The
+    /// filter blocks the creation of user namespaces, in which the task could lift its own cgroup
+    /// limits.
     pub fn for_root(capabilities: u64) -> Result<Filter, ProfileError> {
         Filter::new(ROOT_PROFILE, capabilities)
     }
@@ -117,8 +122,9 @@ impl Filter {
         &self.program
     }
 
-    /// Returns whether this is a built-in default filter for tasks. Only such a filter is known to allow every system
-    /// call that the launcher needs to set up a container, so no other filter may be installed before that setup.
+    /// Returns whether this is a built-in default filter for tasks. Only such a filter is known to
+    /// allow every system call that the launcher needs to set up a container, so no other filter
+    /// may be installed before that setup.
     pub fn is_default(&self) -> bool {
         self.is_default
     }

@@ -17,8 +17,8 @@ use tokio_util::sync::CancellationToken;
 
 /// Maximum size of one secret in bytes.
 pub(crate) const MAX_BYTES: u64 = SECRET_BYTES_MAX as u64;
-/// Subdirectory of `--secrets` with the secrets that every task may read. `ROLES_DIR` names the subdirectory
-/// with the secrets of each role.
+/// Subdirectory of `--secrets` with the secrets that every task may read. `ROLES_DIR` names the
+/// subdirectory with the secrets of each role.
 const SHARED_DIR: &str = "all";
 const ROLES_DIR: &str = "roles";
 
@@ -65,8 +65,9 @@ pub enum SecretError {
 pub enum Secrets {
     #[default]
     Disabled,
-    /// A directory with the subdirectories `all/` and `roles/ROLE/`. Each secret in them is a file, or a directory with
-    /// one file per key. A `/` in a role name becomes a space in `ROLE`; role names cannot contain spaces.
+    /// A directory with the subdirectories `all/` and `roles/ROLE/`. Each secret in them is a file,
+    /// or a directory with one file per key. A `/` in a role name becomes a space in `ROLE`; role
+    /// names cannot contain spaces.
     Directory(PathBuf),
     /// A resolver plugin.
     Resolver(Resolver),
@@ -81,8 +82,8 @@ pub(crate) struct Recipient<'a> {
 }
 
 impl Secrets {
-    /// Opens the source of secrets that `--secrets` names: a directory, or the socket of a resolver plugin. For a
-    /// plugin, this must be called within a tokio runtime.
+    /// Opens the source of secrets that `--secrets` names: a directory, or the socket of a resolver
+    /// plugin. For a plugin, this must be called within a tokio runtime.
     pub fn new(path: Option<&Path>, monitor: &Monitor) -> Self {
         let Some(path) = path else { return Secrets::Disabled };
         if let Some(socket) = plugin_socket(path) {
@@ -99,8 +100,9 @@ impl Secrets {
         matches!(self, Secrets::Resolver(_))
     }
 
-    /// Returns the secret's value. Blocks on a file or a plugin, so do not call it on a runtime worker thread.
-    /// Fails as soon as `cancellation` is cancelled, even while it waits for a plugin.
+    /// Returns the secret's value. Blocks on a file or a plugin, so do not call it on a runtime
+    /// worker thread. Fails as soon as `cancellation` is cancelled, even while it waits for a
+    /// plugin.
     pub(crate) fn resolve(
         &self,
         secret: &v1::Secret,

@@ -42,19 +42,20 @@ use crate::visibility::{create_top_directory, unfetchable_paths};
 use crate::volumes::{ExternalVolumes, VolumeRoot};
 use crate::{ContainerizerConfig, StartError, blocking};
 
-/// Subdirectory of the runtime directory with one file per container, in which the container's init records the exit
-/// status.
+/// Subdirectory of the runtime directory with one file per container, in which the container's init
+/// records the exit status.
 const EXITS: &str = "exits";
 
-/// Subdirectory of [`SANDBOXES`] with one file per container. The file holds the user and the restrictions for
-/// further commands in the container.
+/// Subdirectory of [`SANDBOXES`] with one file per container. The file holds the user and the
+/// restrictions for further commands in the container.
 ///
-/// A framework controls the size of these files, so they do not belong in the small runtime directory. Tasks must not
-/// change them, and confinement already hides [`SANDBOXES`]; any other place would cost each launch another mount.
+/// A framework controls the size of these files, so they do not belong in the small runtime
+/// directory. Tasks must not change them, and confinement already hides [`SANDBOXES`]; any other
+/// place would cost each launch another mount.
 const CONTEXTS: &str = ".contexts";
 
-/// Maximum number of threads that remove cgroups at the same time. More would not be faster, because the kernel removes
-/// cgroups under one lock.
+/// Maximum number of threads that remove cgroups at the same time. More would not be faster,
+/// because the kernel removes cgroups under one lock.
 const DESTROYS_AT_ONCE: usize = 4;
 
 /// Maximum number of threads that remove writable layers at the same time.
@@ -67,8 +68,8 @@ pub(crate) struct Shared {
     pub(crate) pods: Pods,
     pub(crate) cgroups: Arc<Cgroups>,
     pub(crate) accounts: Accounts,
-    /// The containers that recovery found, kept until the end of the agent's startup. eBPF accounting is then
-    /// initialized with this list.
+    /// The containers that recovery found, kept until the end of the agent's startup. eBPF
+    /// accounting is then initialized with this list.
     pub(crate) recovered_accounts: Mutex<Vec<(AccountOwner, ContainerCgroup, Grant)>>,
     pub(crate) device_access: DeviceAccess,
     pub(crate) isolators: Isolators,
@@ -125,8 +126,8 @@ impl Shared {
             fs::create_dir_all(dir)
                 .map_err(|source| StartError::Directory { path: dir.clone(), source })?;
         }
-        // Create the top directories of sandboxes and volumes now. A container's launch hides them with mounts, which
-        // is possible only for directories that already exist.
+        // Create the top directories of sandboxes and volumes now. A container's launch hides them
+        // with mounts, which is possible only for directories that already exist.
         let is_confined = isolators.names().contains(&"confinement");
         let volumes = config.volume_roots.iter().map(VolumeRoot::volumes_directory);
         for path in volumes.chain([config.work_dir.join(SANDBOXES)]) {
@@ -199,12 +200,13 @@ impl Shared {
     }
 
     pub(crate) async fn emit(&self, event: ContainerEvent) {
-        // The send fails only if the agent is stopping; the agent then recovers the container at its next start.
+        // The send fails only if the agent is stopping; the agent then recovers the container at
+        // its next start.
         let _ = self.events.sender(event.container()).send(event).await;
     }
 
-    /// Allows garbage collection of a container's images again, and deletes its writable layers. Runs in the
-    /// background, because a writable layer may have millions of files.
+    /// Allows garbage collection of a container's images again, and deletes its writable layers.
+    /// Runs in the background, because a writable layer may have millions of files.
     pub(crate) fn release_images(self: &Arc<Self>, container: ContainerId) {
         let shared = Arc::clone(self);
         let release = async move {
@@ -222,7 +224,8 @@ impl Shared {
         blocking::spawn(move || read_context_file(&path)).await?
     }
 
-    /// Returns the ports and devices of a container that was launched earlier, including the devices from plugins.
+    /// Returns the ports and devices of a container that was launched earlier, including the
+    /// devices from plugins.
     pub(crate) fn grant(
         &self,
         id: &ContainerId,

@@ -1,7 +1,8 @@
 //! The tracing span that adds a container's ids to every log line about the container.
 //!
-//! The span has the level `error`, so that it is enabled at every log level. It has no parent, because a container
-//! outlives the request that launched it. A command task is its own executor, so `executor` is the id of that task.
+//! The span has the level `error`, so that it is enabled at every log level. It has no parent,
+//! because a container outlives the request that launched it. A command task is its own executor,
+//! so `executor` is the id of that task.
 
 use mezzo_agent_container::ContainerSpec;
 use mezzo_proto::storage::v1::ContainerRecord;

@@ -7,8 +7,8 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 
-/// A child process in its own process group. Dropping it kills the group, so that a failed test leaves no process
-/// behind.
+/// A child process in its own process group. Dropping it kills the group, so that a failed test
+/// leaves no process behind.
 pub(crate) struct TestProcess(Child);
 
 impl TestProcess {

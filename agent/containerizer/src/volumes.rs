@@ -5,20 +5,22 @@
 //! | the agent's own | `<work_dir>/volumes/roles/<role>/<persistence id>` |
 //! | PATH, MOUNT | the same below the disk's root |
 //!
-//! Mesos uses the root directory of a MOUNT disk as the volume. Mezzo uses a subdirectory, because the root directory
-//! cannot be deleted with the volume. If a task set an ACL on the root directory or kept it open, the task could access
-//! the next volume on that disk. Tasks could also reach `volumes/.removed`, which holds destroyed volumes.
+//! Mesos uses the root directory of a MOUNT disk as the volume. Mezzo uses a subdirectory, because
+//! the root directory cannot be deleted with the volume. If a task set an ACL on the root directory
+//! or kept it open, the task could access the next volume on that disk. Tasks could also reach
+//! `volumes/.removed`, which holds destroyed volumes.
 //!
-//! As in Mesos, a `/` in a role name becomes a space in the path; role names cannot contain spaces. A destroyed volume
-//! is moved atomically to `volumes/.removed` on its disk and deleted in the background; after a crash, the restarted
-//! agent finishes the deletion. If the move fails, the volume is deleted in place. Nothing else ever deletes a volume's
-//! data.
+//! As in Mesos, a `/` in a role name becomes a space in the path; role names cannot contain spaces.
+//! A destroyed volume is moved atomically to `volumes/.removed` on its disk and deleted in the
+//! background; after a crash, the restarted agent finishes the deletion. If the move fails, the
+//! volume is deleted in place. Nothing else ever deletes a volume's data.
 //!
 //! - `disks`: the checks that these paths exist, and that other users cannot redirect them;
 //! - `link`: a task's volumes in its sandbox;
 //! - `parent`, `posix_acl`: the directories that the tasks of a pod share;
 //! - `named`, `host_paths`, `external`: volumes that are not resources;
-//! - `visible`: the volumes that a container sees; `live_mount`: mounts a volume into a running container.
+//! - `visible`: the volumes that a container sees; `live_mount`: mounts a volume into a running
+//!   container.
 
 mod disks;
 mod external;
@@ -127,8 +129,8 @@ impl Default for Removals {
 }
 
 impl Removals {
-    /// Moves a volume to `volumes/.removed`, or deletes it in place if the move fails. Records the directories that
-    /// must still be synced or emptied.
+    /// Moves a volume to `volumes/.removed`, or deletes it in place if the move fails. Records the
+    /// directories that must still be synced or emptied.
     fn add(&mut self, location: VolumeLocation) -> Result<(), VolumeError> {
         let parent = location.path.parent().map(Path::to_path_buf);
         match move_to_removed(&location, &mut self.names) {
@@ -156,15 +158,16 @@ pub(crate) struct VolumeLocation {
 }
 
 impl Volumes {
-    /// Starts the background remover. On all disks in `total`, creates `volumes/.removed` and resumes interrupted
-    /// deletions. The disks must have passed [`check_disks`].
+    /// Starts the background remover. On all disks in `total`, creates `volumes/.removed` and
+    /// resumes interrupted deletions. The disks must have passed [`check_disks`].
     pub fn start(work_dir: &Path, total: &Resources) -> Self {
         let remover = Remover::start();
         let mut roots = disks::additional_roots(work_dir, total);
         roots.insert(work_dir.to_owned());
         for root in roots {
             let removed_dir = root.join("volumes").join(REMOVED);
-            // A full disk must not stop the agent, which has to run to destroy the volumes that fill the disk.
+            // A full disk must not stop the agent, which has to run to destroy the volumes that
+            // fill the disk.
             if let Err(error) = fs::create_dir_all(&removed_dir) {
                 tracing::warn!(path = %removed_dir.display(), %error, "could not create the directory for destroyed volumes");
             }
@@ -173,7 +176,8 @@ impl Volumes {
         Volumes { work_dir: work_dir.to_owned(), remover, removals: Mutex::default() }
     }
 
-    /// Creates empty directories for new volumes and syncs them to disk. A task can make this call block for hours.
+    /// Creates empty directories for new volumes and syncs them to disk. A task can make this call
+    /// block for hours.
     ///
     /// # Errors
     /// Fails if a volume cannot be created. Directories created before the failure remain, empty.
@@ -182,41 +186,43 @@ impl Volumes {
         for volume in volumes.iter() {
             let location = locate(&self.work_dir, volume)?;
             create_volume_directory(&location)?;
-            // Sync the volume's directory and its three nearest ancestors, which may be new too, so that the volume
-            // survives a power loss.
+            // Sync the volume's directory and its three nearest ancestors, which may be new too, so
+            // that the volume survives a power loss.
             changed.extend(location.path.ancestors().take(4).map(Path::to_path_buf));
         }
-        // Syncing after all changes lets the file system write them together. Children come before their parents.
+        // Syncing after all changes lets the file system write them together. Children come before
+        // their parents.
         for path in changed.into_iter().rev() {
             sync(&path).map_err(|source| VolumeError::Create { path, source })?;
         }
         Ok(())
     }
 
-    /// Moves the directories of destroyed volumes to `volumes/.removed`, or deletes them in place if the move fails. A
-    /// missing directory is not an error, because an earlier call has already removed it. Call
-    /// [`Self::finish_removals`] after a series of calls. A task can make this call block for hours.
+    /// Moves the directories of destroyed volumes to `volumes/.removed`, or deletes them in place
+    /// if the move fails. A missing directory is not an error, because an earlier call has already
+    /// removed it. Call [`Self::finish_removals`] after a series of calls. A task can make this
+    /// call block for hours.
     pub fn remove(&self, volumes: &Resources) {
         for volume in volumes.iter() {
             let result = locate(&self.work_dir, volume)
                 .and_then(|location| self.removals.lock().add(location));
-            // The volume still counts as destroyed. A new volume with the same id cannot be created until an operator
-            // removes the data.
+            // The volume still counts as destroyed. A new volume with the same id cannot be created
+            // until an operator removes the data.
             if let Err(error) = result {
                 tracing::error!(%volume, %error, "could not remove the data of a destroyed volume");
             }
         }
     }
 
-    /// Syncs the moves of [`Self::remove`], so that they survive a power loss, and schedules the deletion of the data.
-    /// Syncs each directory only once.
+    /// Syncs the moves of [`Self::remove`], so that they survive a power loss, and schedules the
+    /// deletion of the data. Syncs each directory only once.
     pub fn finish_removals(&self) {
         let removals = std::mem::take(&mut *self.removals.lock());
         self.finish(removals);
     }
 
-    /// Removes the named volume at `path`, and schedules the deletion of its data. A task can make this call block for
-    /// hours.
+    /// Removes the named volume at `path`, and schedules the deletion of its data. A task can make
+    /// this call block for hours.
     pub(crate) fn remove_named(&self, path: &Path) -> Result<(), VolumeError> {
         let (mut removals, removed_dir) =
             (Removals::default(), self.work_dir.join("volumes").join(REMOVED));
@@ -247,8 +253,8 @@ pub(crate) fn locate(work_dir: &Path, volume: &Resource) -> Result<VolumeLocatio
     let no_volume = || VolumeError::NoVolume { volume: volume.to_string() };
     let id = volume.persistence_id().ok_or_else(no_volume)?;
     let role = volume.reservation_role().ok_or_else(no_volume)?;
-    // The volume's id and role were validated when the resource was parsed, so the path built from them cannot lead out
-    // of the `volumes` directory.
+    // The volume's id and role were validated when the resource was parsed, so the path built from
+    // them cannot lead out of the `volumes` directory.
     let role = role.replace('/', " ");
     if role.len() > NAME_MAX {
         return Err(VolumeError::LongRole { role });
@@ -312,7 +318,8 @@ fn is_empty(path: &Path) -> io::Result<bool> {
     Ok(fs::read_dir(path)?.next().is_none())
 }
 
-/// Moves a volume to the directory for destroyed volumes, without syncing. Returns `false` if the volume is missing.
+/// Moves a volume to the directory for destroyed volumes, without syncing. Returns `false` if the
+/// volume is missing.
 fn move_to_removed(location: &VolumeLocation, names: &mut RangeFrom<u64>) -> io::Result<bool> {
     match fs::symlink_metadata(&location.path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
@@ -326,8 +333,9 @@ fn move_to_removed(location: &VolumeLocation, names: &mut RangeFrom<u64>) -> io:
 
 /// Deletes a volume without moving it, and blocks until it is gone.
 ///
-/// The deletion cannot run in the background, because nothing on the disk marks the volume as destroyed. Blocking keeps
-/// the agent from reusing the path, and from forgetting the DESTROY operation, which recovery repeats after a crash.
+/// The deletion cannot run in the background, because nothing on the disk marks the volume as
+/// destroyed. Blocking keeps the agent from reusing the path, and from forgetting the DESTROY
+/// operation, which recovery repeats after a crash.
 fn delete_in_place(path: &Path) -> Result<(), VolumeError> {
     let delete_error = |source| VolumeError::Delete { path: path.to_owned(), source };
     let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
@@ -337,14 +345,14 @@ fn delete_in_place(path: &Path) -> Result<(), VolumeError> {
         .map_err(|error| delete_error(io::Error::other(chain(&error).to_string())))
 }
 
-/// Atomically moves `path` into `directory`, which must be on the same file system. The new name is the next unused
-/// number from `names`.
+/// Atomically moves `path` into `directory`, which must be on the same file system. The new name is
+/// the next unused number from `names`.
 fn rename_into(path: &Path, directory: &Path, names: &mut RangeFrom<u64>) -> io::Result<()> {
     for number in names {
         let target = directory.join(number.to_string());
         match renameat2(AT_FDCWD, path, AT_FDCWD, &target, RenameFlags::RENAME_NOREPLACE) {
-            // Another directory that awaits deletion has this name, so try the next number. The loop ends, because the
-            // number of such directories is finite.
+            // Another directory that awaits deletion has this name, so try the next number. The
+            // loop ends, because the number of such directories is finite.
             Err(Errno::EEXIST) => {}
             result => return result.map_err(io::Error::from),
         }
@@ -476,9 +484,10 @@ mod tests {
         assert!(error.contains("has no 'root'"), "{error}");
     }
 
-    /// Regression test for two bugs. A task could create a symbolic link named `.removed` in its volume, and so make
-    /// the agent delete files anywhere. A task could also keep its volume's directory open after the volume was
-    /// destroyed, and read the next volume on that disk through the descriptor.
+    /// Regression test for two bugs. A task could create a symbolic link named `.removed` in its
+    /// volume, and so make the agent delete files anywhere. A task could also keep its volume's
+    /// directory open after the volume was destroyed, and read the next volume on that disk through
+    /// the descriptor.
     #[test]
     fn volume_on_a_mount_disk_leaves_nothing_to_the_next_volume() {
         let [work, disk, victim] = [(); 3].map(|()| tempfile::tempdir().unwrap());
@@ -562,7 +571,8 @@ mod tests {
         volumes.create(&disk.volume("b")).unwrap();
     }
 
-    /// The agent restarts on a full disk that lacks `volumes/.removed`, and recovery repeats a DESTROY.
+    /// The agent restarts on a full disk that lacks `volumes/.removed`, and recovery repeats a
+    /// DESTROY.
     #[test]
     fn deletes_volume_in_place_if_it_cannot_be_moved() {
         let (work, disk) = (tempfile::tempdir().unwrap(), SmallDisk::new());

@@ -7,7 +7,8 @@ use prost::encoding;
 
 /// Sets the allocation role of the resources that have no role yet.
 pub fn allocate(resources: &mut [v1::Resource], role: &str) {
-    // Masters of earlier Mezzo releases send no allocation role with a launch. Leave the resources unchanged then.
+    // Masters of earlier Mezzo releases send no allocation role with a launch. Leave the resources
+    // unchanged then.
     if role.is_empty() {
         return;
     }
@@ -27,8 +28,9 @@ pub(crate) fn role_of(resources: &[v1::Resource]) -> &str {
 const EXECUTOR: u32 = 5;
 const FRAMEWORK_ID: u32 = 8;
 
-/// Adds the framework id to the executor of an encoded task, as Mesos' master does. Appends a second `executor` field
-/// with only the id to the original bytes, and merges the two `executor` fields.
+/// Adds the framework id to the executor of an encoded task, as Mesos' master does. Appends a
+/// second `executor` field with only the id to the original bytes, and merges the two `executor`
+/// fields.
 pub(crate) fn with_framework(info: &v1::TaskInfo, raw: Bytes, framework: &FrameworkId) -> Bytes {
     if info.executor.as_ref().is_none_or(|executor| executor.framework_id.is_some()) {
         return raw;

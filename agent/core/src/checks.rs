@@ -1,4 +1,5 @@
-//! Health checks and general checks of command tasks, with the behaviour of Mesos' command executor.
+//! Health checks and general checks of command tasks, with the behaviour of Mesos' command
+//! executor.
 //!
 //! ```text
 //!  TASK_RUNNING ──delay──▶ Effect::Check ──▶ Checked ──interval──▶ Effect::Check …
@@ -13,17 +14,18 @@
 //! | as | `healthy`, `REASON_TASK_HEALTH_CHECK_STATUS_UPDATED` | `check_status`, `REASON_TASK_CHECK_STATUS_UPDATED` |
 //! | kills | after `consecutive_failures` | never |
 //!
-//! Sources: Mesos' `src/checks/health_checker.cpp`, `checker.cpp`, `checker_process.cpp` and `src/launcher/executor.cpp`. Mezzo
-//! differs in two ways:
-//! - A task queues no check results while it has `PENDING_UPDATES_MAX` unacknowledged status updates. The latest result
-//!   is reported after the next acknowledgement.
+//! Sources: Mesos' `src/checks/health_checker.cpp`, `checker.cpp`, `checker_process.cpp` and
+//! `src/launcher/executor.cpp`. Mezzo differs in two ways:
+//! - A task queues no check results while it has `PENDING_UPDATES_MAX` unacknowledged status
+//!   updates. The latest result is reported after the next acknowledgement.
 //! - Two regular runs of a check are at least `INTERVAL_MIN` apart.
 //!
-//! `TaskInfo.lifecycle` adds further health checks, whose results are combined in `healthy`, and a readiness check, whose
-//! first success is reported as `ready`. `HealthCheck.startup_delay_seconds` adds startup probes, which can only make a
-//! task healthy or ready sooner.
+//! `TaskInfo.lifecycle` adds further health checks, whose results are combined in `healthy`, and a
+//! readiness check, whose first success is reported as `ready`. `HealthCheck.startup_delay_seconds`
+//! adds startup probes, which can only make a task healthy or ready sooner.
 //!
-//! Timeouts are enforced by the I/O layer around the core, which alone knows when a check really began and can stop it.
+//! Timeouts are enforced by the I/O layer around the core, which alone knows when a check really
+//! began and can stop it.
 
 mod health;
 mod schedule;
@@ -42,8 +44,9 @@ use self::schedule::{Run, Schedule};
 pub(crate) use self::status::empty_status;
 use self::status::status_of;
 
-/// Number of a task's unacknowledged status updates at which the agent stops reporting check results. Without the
-/// limit, a task whose health keeps changing would fill memory and disk while its framework is disconnected.
+/// Number of a task's unacknowledged status updates at which the agent stops reporting check
+/// results. Without the limit, a task whose health keeps changing would fill memory and disk while
+/// its framework is disconnected.
 pub(crate) const PENDING_UPDATES_MAX: usize = 16;
 
 /// The checks of a running task.
@@ -55,22 +58,24 @@ pub(crate) struct Checks {
     ready: Option<bool>,
     /// Latest combined result of the health checks, reported or not.
     healthy: Option<bool>,
-    /// Latest result of the general check (`TaskInfo.check`, as opposed to the health check), reported or not.
+    /// Latest result of the general check (`TaskInfo.check`, as opposed to the health check),
+    /// reported or not.
     check_status: Option<v1::CheckStatusInfo>,
-    /// The check whose latest result still has to be reported. Reporting was postponed because the task had too many
-    /// unacknowledged updates.
+    /// The check whose latest result still has to be reported. Reporting was postponed because the
+    /// task had too many unacknowledged updates.
     postponed: Option<CheckKind>,
 }
 
-/// The action to take after a check has finished: nothing, or a status update and possibly a kill of the task.
+/// The action to take after a check has finished: nothing, or a status update and possibly a kill
+/// of the task.
 pub(crate) enum CheckAction {
     Unchanged,
     Report { message: Option<String>, kill: bool },
 }
 
 impl Checks {
-    /// Schedules the checks of a command that has run for `elapsed`. Returns `None` if the task has no checks. After an
-    /// agent restart, `latest` and `failures` restore the earlier results.
+    /// Schedules the checks of a command that has run for `elapsed`. Returns `None` if the task has
+    /// no checks. After an agent restart, `latest` and `failures` restore the earlier results.
     pub(crate) fn new(
         now: Now,
         info: &v1::TaskInfo,
@@ -149,8 +154,8 @@ impl Checks {
         Some(Check { framework: framework.clone(), kind, probe, timeout })
     }
 
-    /// Evaluates an outcome and schedules the next run. Returns `None` if the outcome does not count: the check was not
-    /// running, or a startup probe of a health check has failed.
+    /// Evaluates an outcome and schedules the next run. Returns `None` if the outcome does not
+    /// count: the check was not running, or a startup probe of a health check has failed.
     pub(crate) fn finish(
         &mut self,
         now: Now,
@@ -227,9 +232,9 @@ impl Checks {
         CheckAction::Report { message: None, kill: false }
     }
 
-    /// Returns a copy of the status `latest` with the current check results, or `None` if the task is not running.
-    /// `pending` is the number of the task's unacknowledged updates. If it has reached `PENDING_UPDATES_MAX`, postpones
-    /// the update and returns `None`.
+    /// Returns a copy of the status `latest` with the current check results, or `None` if the task
+    /// is not running. `pending` is the number of the task's unacknowledged updates. If it has
+    /// reached `PENDING_UPDATES_MAX`, postpones the update and returns `None`.
     pub(crate) fn update(
         &mut self,
         now: Now,
@@ -256,8 +261,9 @@ impl Checks {
         })
     }
 
-    /// Takes the check whose status update was postponed because the task had too many unacknowledged updates. Returns
-    /// `None` if the task's status `latest` already shows the current check results.
+    /// Takes the check whose status update was postponed because the task had too many
+    /// unacknowledged updates. Returns `None` if the task's status `latest` already shows the
+    /// current check results.
     pub(crate) fn take_postponed(&mut self, latest: &v1::TaskStatus) -> Option<CheckKind> {
         let differs = latest.healthy != self.healthy
             || latest.ready != self.ready
@@ -266,8 +272,8 @@ impl Checks {
     }
 }
 
-/// The start time of a command, stored as the time elapsed until `now`. A monotonic timestamp would not work, because
-/// the command may have started before this agent process.
+/// The start time of a command, stored as the time elapsed until `now`. A monotonic timestamp would
+/// not work, because the command may have started before this agent process.
 #[derive(Clone, Copy, Debug)]
 struct CommandStart {
     now: Now,
@@ -280,15 +286,15 @@ impl CommandStart {
         self.elapsed.saturating_add(now.since(self.now.mono_ns))
     }
 
-    /// Returns the time on the monotonic clock that is `seconds` after the command's start. If that time has already
-    /// passed, returns the current time.
+    /// Returns the time on the monotonic clock that is `seconds` after the command's start. If that
+    /// time has already passed, returns the current time.
     fn plus(self, seconds: f64) -> u64 {
         self.now.plus(duration_from_secs(seconds).saturating_sub(self.elapsed))
     }
 }
 
-/// Converts a number of seconds from a protobuf field to a `Duration`. Negative values and NaN become zero; huge values
-/// saturate.
+/// Converts a number of seconds from a protobuf field to a `Duration`. Negative values and NaN
+/// become zero; huge values saturate.
 fn duration_from_secs(seconds: f64) -> Duration {
     if seconds.is_nan() || seconds <= 0.0 {
         return Duration::ZERO;

@@ -20,9 +20,11 @@ pub const DEFAULT_EXECUTOR_SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
 /// Settings from the agent's flags and its host.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// The agent's description without `id`, which comes from the checkpoint or from the first registration.
+    /// The agent's description without `id`, which comes from the checkpoint or from the first
+    /// registration.
     pub info: v1::AgentInfo,
-    /// The resources and attributes in `info` that flags have set. The machine or a plugin reported the rest.
+    /// The resources and attributes in `info` that flags have set. The machine or a plugin reported
+    /// the rest.
     pub explicit: PropertyNames,
     /// Version that the agent reports to the master.
     pub version: String,
@@ -40,8 +42,8 @@ pub struct Config {
     pub backoff: Backoff,
     /// Changes of flags that are allowed after the agent has joined the cluster.
     pub reconfiguration_policy: ReconfigurationPolicy,
-    /// True if the agent listens on any free port (`--port=0`). A different port after a restart then does not count as
-    /// a configuration change.
+    /// True if the agent listens on any free port (`--port=0`). A different port after a restart
+    /// then does not count as a configuration change.
     pub any_port: bool,
     /// True if the agent has a source of secrets of its own (`--secrets`).
     pub resolves_secrets: bool,
@@ -56,7 +58,8 @@ pub struct LendingConfig {
     pub mode: Lend,
     /// Maximum time between SIGTERM and SIGKILL for an evicted task.
     pub eviction_grace: Duration,
-    /// Highest tolerated ratio of a regular container's run-queue delay to its CPU time. `None` tolerates any delay.
+    /// Highest tolerated ratio of a regular container's run-queue delay to its CPU time. `None`
+    /// tolerates any delay.
     pub qos_max_delay: Option<f64>,
 }
 
@@ -80,7 +83,8 @@ pub enum Lend {
     Unused,
 }
 
-/// Permitted changes to the configuration of a registered agent (Mesos' `--reconfiguration_policy`).
+/// Permitted changes to the configuration of a registered agent (Mesos'
+/// `--reconfiguration_policy`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ReconfigurationPolicy {
     /// The configuration must not change.

@@ -23,8 +23,8 @@ use crate::identity::Startup;
 use crate::operations::OperationError;
 use crate::tasks::{Failure, KillCause};
 
-/// Maximum grace period of a container that exceeds a limit. A task chooses its own grace period, and could otherwise
-/// keep its excess forever.
+/// Maximum grace period of a container that exceeds a limit. A task chooses its own grace period,
+/// and could otherwise keep its excess forever.
 const LIMITED_GRACE_MAX: Duration = Duration::from_secs(600);
 
 impl Core {
@@ -66,7 +66,8 @@ impl Core {
                 .get(key)
                 .map(|task| task.spec().resources_for_record())
                 .unwrap_or_default(),
-            // Use the executor's summed resources, so that a volume that several tasks share is recorded only once.
+            // Use the executor's summed resources, so that a volume that several tasks share is
+            // recorded only once.
             ContainerOwner::Executor(key) => {
                 self.executor_resources(key).iter().map(Resource::to_proto).collect()
             }
@@ -146,7 +147,8 @@ impl Core {
         }
     }
 
-    /// Returns the task or executor that runs in the container, or `None` if that task or executor has ended.
+    /// Returns the task or executor that runs in the container, or `None` if that task or executor
+    /// has ended.
     pub(crate) fn live_owner(&self, id: &ContainerId) -> Option<ContainerOwner> {
         let owner = self.containers.owner(id)?;
         (owner.current_container(&self.tasks, &self.executors) == Some(id)).then(|| owner.clone())
@@ -199,8 +201,9 @@ impl Core {
     }
 
     fn record_limitation(&mut self, id: &ContainerId, limitation: Limitation) {
-        // Checkpoint the limitation first. Destroying the container removes the kernel's evidence, such as the cgroup's
-        // count of OOM kills, and the agent may crash before it has checkpointed the terminal update.
+        // Checkpoint the limitation first. Destroying the container removes the kernel's evidence,
+        // such as the cgroup's count of OOM kills, and the agent may crash before it has
+        // checkpointed the terminal update.
         if self.live_owner(id).is_some() && self.containers.limitation(id).is_none() {
             self.containers.set_limitation(id, limitation);
             self.persist_container(id);
@@ -223,8 +226,8 @@ impl Core {
         self.containers.destroy(id, &mut self.output);
     }
 
-    /// Destroys a recovered container if it has exceeded a limit, according to its checkpoint record or to what the
-    /// restarted agent `observed`.
+    /// Destroys a recovered container if it has exceeded a limit, according to its checkpoint
+    /// record or to what the restarted agent `observed`.
     pub(crate) fn recover_limitation(&mut self, id: &ContainerId, observed: Option<Limitation>) {
         if let Some(limitation) = observed.or_else(|| self.containers.limitation(id).cloned()) {
             self.container_limited(id, limitation);
@@ -233,7 +236,8 @@ impl Core {
 
     pub(crate) fn container_exited(&mut self, now: Now, id: &ContainerId, exit: CommandExit) {
         self.end_owner(now, id, exit);
-        // The command has exited. Destroy the container to kill leftover processes and remove its cgroups.
+        // The command has exited. Destroy the container to kill leftover processes and remove its
+        // cgroups.
         self.containers.destroy(id, &mut self.output);
     }
 
@@ -242,7 +246,8 @@ impl Core {
             self.orphans.remove(id, &mut self.output);
             return self.register_if_ready();
         }
-        // The container sends no events after `Destroyed`. If its task or executor is still live, end it now.
+        // The container sends no events after `Destroyed`. If its task or executor is still live,
+        // end it now.
         if self.containers.pid(id).is_some() {
             self.end_owner(now, id, CommandExit::Unknown);
         } else {
@@ -288,8 +293,9 @@ impl Core {
         }
     }
 
-    /// Restores a container from its checkpoint record, if it was created during this boot and under the current agent
-    /// id. Any other container that still exists on the host is later destroyed as an orphan.
+    /// Restores a container from its checkpoint record, if it was created during this boot and
+    /// under the current agent id. Any other container that still exists on the host is later
+    /// destroyed as an orphan.
     pub(crate) fn recover_container(
         &mut self,
         record: ContainerRecord,
@@ -305,8 +311,8 @@ impl Core {
         }
     }
 
-    /// Destroys the containers that no live task or executor uses. This covers the containers in the checkpoint, and
-    /// the containers that were only found on the host (`observed`).
+    /// Destroys the containers that no live task or executor uses. This covers the containers in
+    /// the checkpoint, and the containers that were only found on the host (`observed`).
     pub(crate) fn destroy_orphans(&mut self, observed: &BTreeMap<ContainerId, ObservedState>) {
         self.containers.destroy_unused(&self.tasks, &self.executors, &mut self.output);
         for id in observed.keys().filter(|id| !self.containers.contains(id)) {

@@ -26,8 +26,8 @@ use crate::updates::Updates;
 
 /// The agent's state machine. [`Core::recover`] creates it, also at the first start.
 ///
-/// Each component (tasks, executors, containers, …) owns its data, indexes and timers. The methods of `Core` coordinate
-/// the components, and are defined in the components' modules.
+/// Each component (tasks, executors, containers, …) owns its data, indexes and timers. The methods
+/// of `Core` coordinate the components, and are defined in the components' modules.
 #[derive(Debug)]
 pub struct Core {
     pub(crate) config: Config,
@@ -49,7 +49,8 @@ pub struct Core {
     pub(crate) problems: Problems,
     /// `None` unless the machine is shutting down.
     pub(crate) shutdown: Option<ShutdownStage>,
-    /// The error message with which the agent rejects launches and operations while its disk is full; otherwise `None`.
+    /// The error message with which the agent rejects launches and operations while its disk is
+    /// full; otherwise `None`.
     pub(crate) disk_shortage: Option<String>,
     /// Time of the latest [`Input::PortOverloaded`].
     pub(crate) overloaded_at: Option<Now>,
@@ -183,10 +184,12 @@ impl Core {
         self.output.pop()
     }
 
-    /// Removes the changes to the API's view of the agent (`ViewChange`) from the pending effects, and returns them.
+    /// Removes the changes to the API's view of the agent (`ViewChange`) from the pending effects,
+    /// and returns them.
     ///
-    /// Call this after [`Self::recover`], so that the API can show the recovered state at once. That state comes from
-    /// the existing checkpoint and the host's containers, so it need not wait for the recovery's own checkpoint writes.
+    /// Call this after [`Self::recover`], so that the API can show the recovered state at once.
+    /// That state comes from the existing checkpoint and the host's containers, so it need not wait
+    /// for the recovery's own checkpoint writes.
     pub fn take_views(&mut self) -> Vec<ViewChange> {
         self.output.take_views()
     }

@@ -1,10 +1,12 @@
 //! Leaving the cluster permanently: the agent unregisters, ends every task, and exits.
 //!
-//! The agent unregisters before it ends its tasks, as a Mesos agent does on SIGUSR1. Frameworks thus learn at once that
-//! the tasks are lost. Unregistering deletes the agent's id from the checkpoint. If the agent is killed after that, it
-//! destroys the remaining containers at its next start and joins as a new agent.
+//! The agent unregisters before it ends its tasks, as a Mesos agent does on SIGUSR1. Frameworks
+//! thus learn at once that the tasks are lost. Unregistering deletes the agent's id from the
+//! checkpoint. If the agent is killed after that, it destroys the remaining containers at its next
+//! start and joins as a new agent.
 //!
-//! A disconnected agent cannot unregister, so it keeps its id until it reaches a master or all tasks have ended.
+//! A disconnected agent cannot unregister, so it keeps its id until it reaches a master or all
+//! tasks have ended.
 
 mod state;
 
@@ -18,7 +20,8 @@ pub(crate) use self::state::Departure;
 use crate::core::Core;
 
 impl Core {
-    /// Starts leaving the cluster. `shutdown_reason` is the master's message if the master shut the agent down.
+    /// Starts leaving the cluster. `shutdown_reason` is the master's message if the master shut the
+    /// agent down.
     pub(crate) fn leave(&mut self, now: Now, shutdown_reason: Option<String>) {
         if self.departure.has_begun() {
             return;
@@ -33,7 +36,8 @@ impl Core {
         self.end_all_tasks(now);
     }
 
-    /// Ends all tasks, then leaves the cluster. Until then the agent stays registered and rejects new tasks.
+    /// Ends all tasks, then leaves the cluster. Until then the agent stays registered and rejects
+    /// new tasks.
     pub(crate) fn end_tasks_and_leave(&mut self, now: Now) {
         if !self.departure.has_begun() {
             self.departure.begin_ending_tasks();
@@ -41,7 +45,8 @@ impl Core {
         }
     }
 
-    /// Like [`Self::end_tasks_and_leave`], but each task gets its own grace period, up to `max_grace`.
+    /// Like [`Self::end_tasks_and_leave`], but each task gets its own grace period, up to
+    /// `max_grace`.
     pub(crate) fn drain_and_leave(&mut self, now: Now, max_grace: Duration) {
         if self.departure.has_begun() {
             return;
@@ -62,8 +67,8 @@ impl Core {
         self.finish_departure_if_idle();
     }
 
-    /// Sends `Unregister` if the agent is waiting to unregister and a master is connected. The master removes the agent and
-    /// closes the link.
+    /// Sends `Unregister` if the agent is waiting to unregister and a master is connected. The
+    /// master removes the agent and closes the link.
     pub(crate) fn unregister(&mut self) {
         let Some(link) = self.link.registered_id() else { return };
         if self.departure.end_membership(&mut self.identity, &mut self.output) {
@@ -83,8 +88,8 @@ impl Core {
         }
         self.departure.begin_unregistering(None);
         self.unregister();
-        // Delete the agent's id from the checkpoint here too, because `unregister` does nothing if no master is
-        // connected. The agent then leaves without telling the master.
+        // Delete the agent's id from the checkpoint here too, because `unregister` does nothing if
+        // no master is connected. The agent then leaves without telling the master.
         self.departure.end_membership(&mut self.identity, &mut self.output);
         let keys = self.tasks.keys_where(|_, _| true);
         let deletions = keys.iter().flat_map(|key| self.remove_task(key)).collect();

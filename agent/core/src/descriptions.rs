@@ -1,8 +1,9 @@
-//! Large descriptions (`TaskInfo`, `ExecutorInfo`, `FrameworkInfo`), which are checkpointed in separate records.
+//! Large descriptions (`TaskInfo`, `ExecutorInfo`, `FrameworkInfo`), which are checkpointed in
+//! separate records.
 //!
-//! The record of a task or an executor is rewritten with every change of state. A small description is stored inline in
-//! that record. A large description is written only once, in the same batch as the first record that needs it. The task
-//! or executor record then holds only a summary.
+//! The record of a task or an executor is rewritten with every change of state. A small description
+//! is stored inline in that record. A large description is written only once, in the same batch as
+//! the first record that needs it. The task or executor record then holds only a summary.
 
 pub(crate) mod summary;
 
@@ -20,8 +21,9 @@ use crate::effect::Change;
 use crate::executors::ExecutorKey;
 use crate::tasks::TaskKey;
 
-/// Maximum size of a `TaskInfo`, `ExecutorInfo` or `FrameworkInfo` that is stored inside a task's or executor's
-/// checkpoint record. Larger messages get a separate record. Typical messages are below this limit.
+/// Maximum size of a `TaskInfo`, `ExecutorInfo` or `FrameworkInfo` that is stored inside a task's
+/// or executor's checkpoint record. Larger messages get a separate record. Typical messages are
+/// below this limit.
 pub(crate) const INLINE_BYTES_MAX: usize = 16 << 10;
 
 /// The framework, task or executor that a [`DescriptionRecord`] describes.
@@ -57,8 +59,9 @@ impl DescriptionKey {
     }
 }
 
-/// The descriptions (`FrameworkInfo`, `TaskInfo`, `ExecutorInfo`) that are checkpointed in separate records because
-/// they are large. Each has a summary, a shortened copy that goes into the task or executor record instead.
+/// The descriptions (`FrameworkInfo`, `TaskInfo`, `ExecutorInfo`) that are checkpointed in separate
+/// records because they are large. Each has a summary, a shortened copy that goes into the task or
+/// executor record instead.
 #[derive(Debug, Default)]
 pub(crate) struct Descriptions {
     frameworks: BTreeMap<FrameworkId, StoredFramework>,
@@ -74,18 +77,19 @@ struct StoredFramework {
 
 #[derive(Debug)]
 struct StoredTask {
-    /// Size of the stored `TaskInfo`. Comparing sizes is enough to detect a change, because a `TaskInfo` changes only
-    /// when its `data` field is dropped. A resize removes this entry.
+    /// Size of the stored `TaskInfo`. Comparing sizes is enough to detect a change, because a
+    /// `TaskInfo` changes only when its `data` field is dropped. A resize removes this entry.
     bytes: usize,
     summary: Bytes,
 }
 
 impl Descriptions {
-    /// Loads the separate `records` that hold large descriptions (`TaskInfo`, `ExecutorInfo`, `FrameworkInfo`). In
-    /// `tasks` and `executors`, replaces each summary (a shortened copy) with the full description.
+    /// Loads the separate `records` that hold large descriptions (`TaskInfo`, `ExecutorInfo`,
+    /// `FrameworkInfo`). In `tasks` and `executors`, replaces each summary (a shortened copy) with
+    /// the full description.
     ///
-    /// A task or executor whose separate record is missing or damaged keeps its summary. For each separate record that
-    /// is damaged or has no task or executor, adds a deletion to `changes`.
+    /// A task or executor whose separate record is missing or damaged keeps its summary. For each
+    /// separate record that is damaged or has no task or executor, adds a deletion to `changes`.
     pub(crate) fn recover(
         records: Vec<DescriptionRecord>,
         tasks: &mut [TaskRecord],
@@ -151,8 +155,8 @@ impl Descriptions {
         Some(())
     }
 
-    /// Returns the `FrameworkInfo` that was checkpointed in a separate record. If there is no such record, returns
-    /// `inline`, the copy from a task or executor record.
+    /// Returns the `FrameworkInfo` that was checkpointed in a separate record. If there is no such
+    /// record, returns `inline`, the copy from a task or executor record.
     pub(crate) fn framework_or(
         &self,
         id: &FrameworkId,
@@ -161,12 +165,13 @@ impl Descriptions {
         self.frameworks.get(id).map_or_else(|| Arc::new(inline), |stored| stored.info.clone())
     }
 
-    /// Decides how a `FrameworkInfo` is checkpointed. Returns `None` if it is small and goes into the task or executor
-    /// record in full. Otherwise returns a summary (a shortened copy) for that record, and adds a separate record with
-    /// the full `FrameworkInfo` to `changes`, unless it is stored already.
+    /// Decides how a `FrameworkInfo` is checkpointed. Returns `None` if it is small and goes into
+    /// the task or executor record in full. Otherwise returns a summary (a shortened copy) for that
+    /// record, and adds a separate record with the full `FrameworkInfo` to `changes`, unless it is
+    /// stored already.
     ///
-    /// Once a framework has a separate record, it keeps that record even if its `FrameworkInfo` shrinks, because
-    /// existing task and executor records rely on it.
+    /// Once a framework has a separate record, it keeps that record even if its `FrameworkInfo`
+    /// shrinks, because existing task and executor records rely on it.
     pub(crate) fn store_framework(
         &mut self,
         id: &FrameworkId,
@@ -181,7 +186,8 @@ impl Descriptions {
         }
     }
 
-    /// Adds a separate record for a `FrameworkInfo` to `changes`, whatever its size. Returns the summary.
+    /// Adds a separate record for a `FrameworkInfo` to `changes`, whatever its size. Returns the
+    /// summary.
     pub(crate) fn store_framework_separately(
         &mut self,
         id: &FrameworkId,
@@ -195,9 +201,10 @@ impl Descriptions {
         summary
     }
 
-    /// Like [`Self::store_framework`], for a `TaskInfo`. If the task has just been queued for its executor
-    /// (`newly_queued`), the full `TaskInfo` stays in the task's record, whatever its size. If the separate
-    /// record were damaged, the executor would otherwise get a summary instead of the real task.
+    /// Like [`Self::store_framework`], for a `TaskInfo`. If the task has just been queued for its
+    /// executor (`newly_queued`), the full `TaskInfo` stays in the task's record, whatever its
+    /// size. If the separate record were damaged, the executor would otherwise get a summary
+    /// instead of the real task.
     pub(crate) fn store_task(
         &mut self,
         key: &TaskKey,
@@ -252,8 +259,8 @@ impl Descriptions {
         Some(Change::DeleteDescription(DescriptionKey::Executor(framework, id)))
     }
 
-    /// Removes the descriptions of frameworks, tasks and executors that no longer exist. Returns the changes that
-    /// delete their records.
+    /// Removes the descriptions of frameworks, tasks and executors that no longer exist. Returns
+    /// the changes that delete their records.
     pub(crate) fn remove_unused(&mut self, exists: impl Fn(DescriptionKey) -> bool) -> Vec<Change> {
         let mut deletions = Vec::new();
         let mut keep = |key: DescriptionKey| {

@@ -1,10 +1,12 @@
 //! Draining: the agent kills every task and rejects new tasks.
 //!
-//! The agent shuts an executor down once the executor has no live tasks. If the drain has a maximum grace period, the
-//! agent destroys the remaining executors shortly after that period, because an executor can ignore KILL.
+//! The agent shuts an executor down once the executor has no live tasks. If the drain has a maximum
+//! grace period, the agent destroys the remaining executors shortly after that period, because an
+//! executor can ignore KILL.
 //!
-//! A drain ends when the master cancels it, or when the agent re-registers and the master does not resend the drain
-//! request. The drain is checkpointed, so it continues if the agent restarts while no master leads.
+//! A drain ends when the master cancels it, or when the agent re-registers and the master does not
+//! resend the drain request. The drain is checkpointed, so it continues if the agent restarts while
+//! no master leads.
 
 mod state;
 

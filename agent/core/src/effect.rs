@@ -20,12 +20,14 @@ use crate::tasks::memory_of_task;
 
 /// An action for the shell, the I/O layer around the core. The shell carries out effects in order.
 ///
-/// An effect with an `after` field waits until the checkpoint write at that position is durable. Later effects with
-/// `after` wait behind it, so that, for example, a container is launched before it is signalled.
+/// An effect with an `after` field waits until the checkpoint write at that position is durable.
+/// Later effects with `after` wait behind it, so that, for example, a container is launched before
+/// it is signalled.
 #[derive(Clone, Debug)]
 pub enum Effect {
-    /// Writes changes to the checkpoint. Each write has a sequence number, called its *position*, starting at 1.
-    /// Another effect can wait until a write is durable by putting that position into its `after` field.
+    /// Writes changes to the checkpoint. Each write has a sequence number, called its *position*,
+    /// starting at 1. Another effect can wait until a write is durable by putting that position
+    /// into its `after` field.
     Persist(Persist),
     Send {
         link: LinkId,
@@ -41,8 +43,8 @@ pub enum Effect {
         spec: Box<ContainerSpec>,
         after: Position,
     },
-    /// Resizes a container. `resize_seq` is the sequence number of the resize. Answered by `Updated` with the
-    /// same number, unless the container exits.
+    /// Resizes a container. `resize_seq` is the sequence number of the resize. Answered by
+    /// `Updated` with the same number, unless the container exits.
     Update {
         container: ContainerId,
         executor: (FrameworkId, ExecutorId),
@@ -50,7 +52,8 @@ pub enum Effect {
         resize_seq: u64,
         after: Position,
     },
-    /// Resizes a task's container, or leaves it unchanged. Answered by `Updated`, unless the container exits.
+    /// Resizes a task's container, or leaves it unchanged. Answered by `Updated`, unless the
+    /// container exits.
     Resize {
         container: ContainerId,
         resize: Box<Resize>,
@@ -62,14 +65,14 @@ pub enum Effect {
         signal: i32,
         after: Position,
     },
-    /// Kills the container's processes or aborts its launch, then cleans up. Always answered by `Destroyed`, preceded by
-    /// `Exited` if a command ran.
+    /// Kills the container's processes or aborts its launch, then cleans up. Always answered by
+    /// `Destroyed`, preceded by `Exited` if a command ran.
     Destroy {
         container: ContainerId,
         after: Position,
     },
-    /// Runs a check once inside the container, within its `timeout`. At most one check of each kind runs in a container at a
-    /// time.
+    /// Runs a check once inside the container, within its `timeout`. At most one check of each kind
+    /// runs in a container at a time.
     Check {
         container: ContainerId,
         check: Box<Check>,
@@ -97,8 +100,9 @@ pub enum Effect {
         volumes: Resources,
         after: Position,
     },
-    /// Renames the directories of destroyed volumes, and deletes them in the background. A later `MakeVolumes` must not
-    /// overtake the rename. A missing directory is not an error: it was removed earlier.
+    /// Renames the directories of destroyed volumes, and deletes them in the background. A later
+    /// `MakeVolumes` must not overtake the rename. A missing directory is not an error: it was
+    /// removed earlier.
     RemoveVolumes {
         volumes: Resources,
         after: Position,
@@ -108,7 +112,8 @@ pub enum Effect {
     /// Starts or stops throttling all revocable containers.
     Throttle(bool),
     View(ViewChange),
-    /// The agent has left the cluster, and the process may exit. `reason` is set if the master shut the agent down.
+    /// The agent has left the cluster, and the process may exit. `reason` is set if the master shut
+    /// the agent down.
     Left {
         reason: Option<String>,
         after: Position,
@@ -116,7 +121,8 @@ pub enum Effect {
 }
 
 impl Effect {
-    /// Returns the position of the checkpoint write that must be durable before this effect is carried out.
+    /// Returns the position of the checkpoint write that must be durable before this effect is
+    /// carried out.
     pub fn after(&self) -> Position {
         match self {
             Effect::Send { after, .. }
@@ -152,7 +158,8 @@ pub struct Persist {
 #[derive(Clone, Debug)]
 pub enum Change {
     PutIdentity(Box<AgentIdentity>),
-    /// Deletes the record with the agent's id, because the agent is no longer a member of the cluster.
+    /// Deletes the record with the agent's id, because the agent is no longer a member of the
+    /// cluster.
     DeleteIdentity,
     PutLastLaunch(LaunchPosition),
     PutTask(FrameworkId, TaskId, Box<TaskRecord>),
@@ -163,7 +170,8 @@ pub enum Change {
     PutUpdate(Box<UpdateRecord>),
     /// Deletes the task's stored status update with this sequence number.
     DeleteUpdate(FrameworkId, TaskId, u64),
-    /// Stores a container's record. The code that carries out this effect fills in `sandbox`, `cgroup` and `exit_file`.
+    /// Stores a container's record. The code that carries out this effect fills in `sandbox`,
+    /// `cgroup` and `exit_file`.
     PutContainer(Box<ContainerRecord>),
     DeleteContainer(ContainerId),
     PutExecutor(FrameworkId, ExecutorId, Box<ExecutorRecord>),
@@ -186,8 +194,8 @@ pub enum ExecutorAnswer {
     Accepted,
 }
 
-/// An event for an executor. Tasks keep the framework's original bytes, so that fields unknown to this release reach the
-/// executor.
+/// An event for an executor. Tasks keep the framework's original bytes, so that fields unknown to
+/// this release reach the executor.
 #[derive(Clone, Debug)]
 pub enum ExecutorEvent {
     Launch(TaskForExecutor),
@@ -219,17 +227,19 @@ impl ExecutorEvent {
 #[derive(Clone, Debug)]
 pub enum ViewChange {
     Agent(Box<v1::AgentInfo>),
-    /// The election term of the master that the agent is registered with; `None` if the agent is not registered.
+    /// The election term of the master that the agent is registered with; `None` if the agent is
+    /// not registered.
     Registered(Option<u64>),
-    /// The key with which the master signs tokens for callers of this agent's API; empty if the master issues no
-    /// tokens.
+    /// The key with which the master signs tokens for callers of this agent's API; empty if the
+    /// master issues no tokens.
     TokenKey(Bytes),
     /// The configuration and the start time of the drain; `None` when the drain ends.
     Drain(Option<(v1::DrainConfig, i64)>),
     Framework(FrameworkId, Arc<v1::FrameworkInfo>),
     FrameworkGone(FrameworkId),
     Task(Box<TaskView>),
-    /// The task moves to the history: its terminal update was acknowledged, or its framework was removed.
+    /// The task moves to the history: its terminal update was acknowledged, or its framework was
+    /// removed.
     TaskGone(FrameworkId, TaskId),
     Executor(Box<ExecutorView>),
     /// The executor has exited and moves to the history.
@@ -279,7 +289,8 @@ pub struct TaskView {
 }
 
 impl TaskView {
-    /// Returns whether the task has a container and a sandbox to itself, as command tasks and the launched tasks of pods do.
+    /// Returns whether the task has a container and a sandbox to itself, as command tasks and the
+    /// launched tasks of pods do.
     pub fn has_own_container(&self) -> bool {
         self.executor_id.is_none()
             || self.container.as_ref().is_some_and(|id| id.parent().is_some())

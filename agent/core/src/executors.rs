@@ -8,8 +8,9 @@
 //!                    └─registration timeout──────────────────────────────┘ re-registration timeout
 //! ```
 //!
-//! An executor shares a container with its tasks, and the agent resizes that container as tasks come and go. A task is queued
-//! until its executor has subscribed and the container has the task's resources. When an executor exits, its tasks end too.
+//! An executor shares a container with its tasks, and the agent resizes that container as tasks
+//! come and go. A task is queued until its executor has subscribed and the container has the task's
+//! resources. When an executor exits, its tasks end too.
 //!
 //! | module | contents |
 //! |---|---|

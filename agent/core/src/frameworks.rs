@@ -23,16 +23,17 @@ impl Core {
         {
             return;
         }
-        // Store the new `FrameworkInfo` in its own checkpoint record, even if it is small. Recovery prefers that record
-        // to the old copies inside the task records, so the task records need no rewriting. Rewriting them would be
-        // expensive: a framework can have thousands of tasks, and can update its info at any rate.
+        // Store the new `FrameworkInfo` in its own checkpoint record, even if it is small. Recovery
+        // prefers that record to the old copies inside the task records, so the task records need
+        // no rewriting. Rewriting them would be expensive: a framework can have thousands of tasks,
+        // and can update its info at any rate.
         let mut changes = Vec::new();
         self.descriptions.store_framework_separately(&id, &info, &mut changes);
         self.output.persist(changes);
     }
 
-    /// Ends every task of a removed framework and discards its updates. The master offers the resources again when all
-    /// these tasks have ended.
+    /// Ends every task of a removed framework and discards its updates. The master offers the
+    /// resources again when all these tasks have ended.
     pub(crate) fn shut_down_framework(&mut self, now: Now, id: &FrameworkId) {
         if !self.frameworks.contains(id) {
             return self.send_framework_ended(id);
@@ -51,8 +52,8 @@ impl Core {
         }
     }
 
-    /// Removes a framework if it has no tasks and no executors. If its `FrameworkInfo` has a separate checkpoint
-    /// record, returns the change that deletes that record.
+    /// Removes a framework if it has no tasks and no executors. If its `FrameworkInfo` has a
+    /// separate checkpoint record, returns the change that deletes that record.
     pub(crate) fn remove_framework_if_idle(&mut self, id: &FrameworkId) -> Option<Change> {
         let master_waits = self.frameworks.is_shutting_down(id);
         if !self.frameworks.remove_if_idle(id, &mut self.output) {
@@ -64,8 +65,8 @@ impl Core {
         self.descriptions.remove_framework(id)
     }
 
-    /// Tells the master that all tasks and executors of a removed framework have ended. If the agent is disconnected,
-    /// the master learns this from the next registration.
+    /// Tells the master that all tasks and executors of a removed framework have ended. If the
+    /// agent is disconnected, the master learns this from the next registration.
     fn send_framework_ended(&mut self, id: &FrameworkId) {
         let Some(link) = self.link.registered_id() else { return };
         let ended = FrameworkEnded { framework_id: id.to_string() };

@@ -1,7 +1,7 @@
 //! [`History`]: the most recently completed tasks.
 //!
-//! The masters do not replicate completed tasks, so a new leader gets them from the agents. After a restart, the
-//! agent's API also needs them to find the tasks' sandboxes.
+//! The masters do not replicate completed tasks, so a new leader gets them from the agents. After a
+//! restart, the agent's API also needs them to find the tasks' sandboxes.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,9 +15,11 @@ use crate::effect::{Change, TaskStage, TaskView, ViewChange};
 use crate::identity::Startup;
 use crate::output::Output;
 
-/// Maximum number of completed tasks. By default, the master keeps the same number for each framework.
+/// Maximum number of completed tasks. By default, the master keeps the same number for each
+/// framework.
 pub(crate) const HISTORY_TASKS_MAX: usize = 1000;
-/// Maximum memory of the decoded records. They must fit into a message of 64 MiB, next to 48 MiB of other tasks.
+/// Maximum memory of the decoded records. They must fit into a message of 64 MiB, next to 48 MiB of
+/// other tasks.
 pub(crate) const HISTORY_BYTES_MAX: usize = 12 << 20;
 
 #[derive(Debug, Default)]
@@ -36,7 +38,8 @@ struct Entry {
 }
 
 impl History {
-    /// Restores the history from its records, oldest first, and shows it in the API. A new agent deletes the records.
+    /// Restores the history from its records, oldest first, and shows it in the API. A new agent
+    /// deletes the records.
     pub(crate) fn recover(
         records: Vec<CompletedTaskRecord>,
         startup: Startup,
@@ -55,8 +58,8 @@ impl History {
         history
     }
 
-    /// Numbers and adds a record. Appends the changes that store it, and that delete the oldest records beyond the
-    /// limits.
+    /// Numbers and adds a record. Appends the changes that store it, and that delete the oldest
+    /// records beyond the limits.
     pub(crate) fn add(&mut self, mut record: CompletedTaskRecord, changes: &mut Vec<Change>) {
         record.number = self.entries.back().map_or(0, |last| last.number.saturating_add(1));
         self.push(&record, changes);

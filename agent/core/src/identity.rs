@@ -1,5 +1,6 @@
-//! The agent's identity in the cluster: its id, the highest master term it has seen, and the position of the last
-//! launch. The term lets the agent reject a former leader, and the position lets it ignore duplicate launches.
+//! The agent's identity in the cluster: its id, the highest master term it has seen, and the
+//! position of the last launch. The term lets the agent reject a former leader, and the position
+//! lets it ignore duplicate launches.
 
 pub(crate) mod compatibility;
 pub(crate) mod explicit;
@@ -38,7 +39,8 @@ pub(crate) struct IdentityState {
 /// The kind of start of the agent, relative to the previous run that wrote the checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Startup {
-    /// The agent joins the cluster under a new id. Any task records in the checkpoint belong to an earlier agent id.
+    /// The agent joins the cluster under a new id. Any task records in the checkpoint belong to an
+    /// earlier agent id.
     NewAgent,
     /// The host rebooted: the agent keeps its id, but no container has survived.
     Reboot,
@@ -130,8 +132,8 @@ impl IdentityState {
         }
     }
 
-    /// Records the position (term and sequence number) of a launch or an operation that is being handled. Keeps the
-    /// highest position, because a launch can overtake deferred messages.
+    /// Records the position (term and sequence number) of a launch or an operation that is being
+    /// handled. Keeps the highest position, because a launch can overtake deferred messages.
     pub(crate) fn advance(&mut self, position: LaunchPosition) {
         if launch_order(position) > launch_order(self.last_launch) {
             self.last_launch = position;
@@ -146,8 +148,9 @@ impl IdentityState {
         Change::PutLastLaunch(self.last_launch)
     }
 
-    /// Deletes the agent's id from the checkpoint. Also resets the position (term and sequence number) of the last
-    /// launch, so that the next agent in this work directory does not mistake new launches for duplicates.
+    /// Deletes the agent's id from the checkpoint. Also resets the position (term and sequence
+    /// number) of the last launch, so that the next agent in this work directory does not mistake
+    /// new launches for duplicates.
     pub(crate) fn delete(&mut self, output: &mut Output) {
         self.last_launch = LaunchPosition::default();
         output.persist_synced(vec![Change::DeleteIdentity, self.last_launch_record()]);
@@ -183,11 +186,12 @@ fn keeps_id(config: &Config, record: &AgentIdentity) -> Result<bool, RecoverErro
     }
     match compatibility::check(config.reconfiguration_policy, &old, &new) {
         Ok(()) => Ok(true),
-        // The record was rebuilt by `mezzo agent repair`, which can restore only the agent id. Such a record has no
-        // hostname and no old configuration to compare against, so keep the id.
+        // The record was rebuilt by `mezzo agent repair`, which can restore only the agent id. Such
+        // a record has no hostname and no old configuration to compare against, so keep the id.
         Err(_) if old.hostname.is_empty() => Ok(true),
-        // The configuration changed incompatibly, but the host has rebooted, so no task depends on the old
-        // configuration. As in Mesos, the host joins as a new agent and the old agent becomes unreachable.
+        // The configuration changed incompatibly, but the host has rebooted, so no task depends on
+        // the old configuration. As in Mesos, the host joins as a new agent and the old agent
+        // becomes unreachable.
         Err(_) if record.boot_id != config.boot_id => Ok(false),
         Err(error) => Err(error),
     }

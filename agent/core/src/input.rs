@@ -38,9 +38,10 @@ pub enum Input {
     },
     /// An event of a container.
     Container(ContainerEvent),
-    /// An executor API call that has passed [`validate_call`](crate::validate_call). For SUBSCRIBE, `stream` identifies
-    /// the event stream that the call opens. If executors must authenticate, `container` is the container named in the
-    /// caller's token. `upid` is the name and address of a caller that uses the v0 protocol.
+    /// An executor API call that has passed [`validate_call`](crate::validate_call). For SUBSCRIBE,
+    /// `stream` identifies the event stream that the call opens. If executors must authenticate,
+    /// `container` is the container named in the caller's token. `upid` is the name and address of
+    /// a caller that uses the v0 protocol.
     ExecutorCall {
         request: RequestId,
         stream: Option<ExecutorStreamId>,
@@ -63,23 +64,24 @@ pub enum Input {
     },
     /// The result of `SampleCpu`. Containers that cannot be measured are missing.
     CpuSampled(BTreeMap<ContainerId, CpuSample>),
-    /// Free disk space changed. While the disk is full, `shortage` is the message for rejected launches and operations.
+    /// Free disk space changed. While the disk is full, `shortage` is the message for rejected
+    /// launches and operations.
     DiskSpace {
         shortage: Option<String>,
     },
-    /// The agent has turned away or delayed connections or calls, or ephemeral ports are scarce, so executors may have
-    /// been unable to subscribe. The shell reports an overload before it calls
+    /// The agent has turned away or delayed connections or calls, or ephemeral ports are scarce, so
+    /// executors may have been unable to subscribe. The shell reports an overload before it calls
     /// [`Core::handle_timeout`](crate::Core::handle_timeout).
     PortOverloaded,
     /// Leaves the cluster permanently: the agent unregisters and ends every task.
     Leave,
-    /// Leaves the cluster like `Leave`, but ends all tasks first and unregisters afterwards. If the agent is killed in
-    /// between, it recovers the remaining tasks at its next start.
+    /// Leaves the cluster like `Leave`, but ends all tasks first and unregisters afterwards. If the
+    /// agent is killed in between, it recovers the remaining tasks at its next start.
     EndTasksAndLeave,
     /// Like `EndTasksAndLeave`, but each task gets its own grace period, up to this maximum.
     DrainAndLeave(Duration),
-    /// The machine is about to power off or reboot. [`Core::shutdown_progress`](crate::Core::shutdown_progress) tells
-    /// when it may.
+    /// The machine is about to power off or reboot.
+    /// [`Core::shutdown_progress`](crate::Core::shutdown_progress) tells when it may.
     MachineShutdown,
     /// The machine stays up after all. Kills that have begun continue.
     MachineShutdownCancelled,

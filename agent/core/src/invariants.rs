@@ -1,5 +1,5 @@
-//! Invariants of the agent's core, which must hold after every input. Each component, such as the tasks or the
-//! executors, checks its own state.
+//! Invariants of the agent's core, which must hold after every input. Each component, such as the
+//! tasks or the executors, checks its own state.
 
 use mezzo_types::{ContainerId, Position, Uuid16};
 
@@ -7,7 +7,8 @@ use crate::core::Core;
 use crate::executors::ExecutorKey;
 use crate::tasks::TaskKey;
 
-/// A broken invariant, which is always a bug. The messages name the invariants of `ARCHITECTURE.md`.
+/// A broken invariant, which is always a bug. The messages name the invariants of
+/// `ARCHITECTURE.md`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
     #[error("no-task-lost: invariant violated: task {0:?} is live but has no container")]

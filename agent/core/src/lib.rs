@@ -4,8 +4,9 @@
 //! [`Input`], hands it to [`Core::handle`] with the time, and carries out every [`Effect`] that
 //! [`Core::poll_effect`] returns. The core never reads a clock, draws a random number or waits.
 //!
-//! [`Core`] coordinates several components, which keep their fields private. Most modules define their component in a
-//! submodule `table` or `state`. The module itself has the methods of `Core` that connect the component to the rest.
+//! [`Core`] coordinates several components, which keep their fields private. Most modules define
+//! their component in a submodule `table` or `state`. The module itself has the methods of `Core`
+//! that connect the component to the rest.
 //!
 //! | module | contents |
 //! |---|---|
@@ -37,14 +38,16 @@
 //!                 └─KillTask─► Destroy  └─KillTask─► Signal, grace period, Destroy
 //! ```
 //!
-//! A command task has no executor process. The agent acts as its executor: the executor id is the task id, and updates have
-//! `SOURCE_EXECUTOR` unless Mesos' agent would generate them. For other tasks, see `executors`.
+//! A command task has no executor process. The agent acts as its executor: the executor id is the
+//! task id, and updates have `SOURCE_EXECUTOR` unless Mesos' agent would generate them. For other
+//! tasks, see `executors`.
 //!
 //! # Durability
 //!
-//! Every [`Effect::Persist`] has a [`Position`](mezzo_types::Position), counted from 1. An effect that depends on a write
-//! carries its position as `after`, and the shell holds the effect back until that position is durable. A task is therefore
-//! checkpointed before it is launched, and an update before it is sent.
+//! Every [`Effect::Persist`] has a [`Position`](mezzo_types::Position), counted from 1. An effect
+//! that depends on a write carries its position as `after`, and the shell holds the effect back
+//! until that position is durable. A task is therefore checkpointed before it is launched, and an
+//! update before it is sent.
 
 mod admission;
 mod allocation;

@@ -24,8 +24,8 @@ use crate::operations::OperationError;
 impl Core {
     pub(crate) fn link_up(&mut self, now: Now, id: LinkId) {
         if !self.departure.is_member() {
-            // The agent has left the cluster and is about to exit. If it registered now, the master would add it as a
-            // new agent, only to lose it at once.
+            // The agent has left the cluster and is about to exit. If it registered now, the master
+            // would add it as a new agent, only to lose it at once.
             return self.close_link(id, "the agent left the cluster");
         }
         if let Some(old) = self.link.id() {
@@ -65,8 +65,8 @@ impl Core {
         if !self.accept_position(id, &message) {
             return;
         }
-        // A CREATE passes through the queue even if the queue is empty. The queue needs the dependencies of the CREATE
-        // to decide which later messages must wait.
+        // A CREATE passes through the queue even if the queue is empty. The queue needs the
+        // dependencies of the CREATE to decide which later messages must wait.
         if is_create(&message) || self.operations.is_creating_volumes() {
             self.overtake_or_defer(now, id, message);
         } else {
@@ -91,8 +91,9 @@ impl Core {
         self.limit_deferred(now);
     }
 
-    /// Fails the CREATE operations that the deferred messages wait for, until the remaining messages fit their memory
-    /// limit. This loses no message and keeps their order. Closing the link would drop the messages of all frameworks.
+    /// Fails the CREATE operations that the deferred messages wait for, until the remaining
+    /// messages fit their memory limit. This loses no message and keeps their order. Closing the
+    /// link would drop the messages of all frameworks.
     fn limit_deferred(&mut self, now: Now) {
         while self.link.deferred_mut().is_some_and(|deferred| deferred.is_over_limit())
             && let Some(operation) = self.operations.creating_uuid()
@@ -101,8 +102,8 @@ impl Core {
         }
     }
 
-    /// Handles the master's messages that were queued while an operation was creating volumes. Stops when one of these
-    /// messages starts creating volumes too.
+    /// Handles the master's messages that were queued while an operation was creating volumes.
+    /// Stops when one of these messages starts creating volumes too.
     pub(crate) fn dispatch_deferred(&mut self, now: Now) {
         while !self.operations.is_creating_volumes()
             && let Some((id, message)) = self.link.pop_deferred()
@@ -155,15 +156,15 @@ impl Core {
             }
             // The shell answers heartbeats.
             Some(Message::Heartbeat(_)) => {}
-            // Ignore an unknown message type. A newer master sends such a message only if older agents may safely
-            // ignore it.
+            // Ignore an unknown message type. A newer master sends such a message only if older
+            // agents may safely ignore it.
             None => {}
         }
     }
 
-    /// Returns `false` for a duplicate launch or operation. If its term is not the term of the connected master, closes
-    /// the link and returns `false` too. Positions are checked on arrival, because deferring can reorder messages
-    /// later.
+    /// Returns `false` for a duplicate launch or operation. If its term is not the term of the
+    /// connected master, closes the link and returns `false` too. Positions are checked on arrival,
+    /// because deferring can reorder messages later.
     fn accept_position(&mut self, link: LinkId, message: &MasterToAgent) -> bool {
         let Some(position) = position_of(message) else { return true };
         let (message_kind, duplicate_count) = if is_operation(message) {
@@ -187,8 +188,9 @@ impl Core {
         is_new
     }
 
-    /// Skips a malformed launch or operation, and closes the connection to the master. The agent then registers again
-    /// without listing that task or operation, which makes the master mark it as ended.
+    /// Skips a malformed launch or operation, and closes the connection to the master. The agent
+    /// then registers again without listing that task or operation, which makes the master mark it
+    /// as ended.
     pub(crate) fn skip_malformed(&mut self, link: LinkId, reason: &str) {
         self.output.persist(vec![self.identity.last_launch_record()]);
         self.close_link(link, reason);
@@ -218,7 +220,8 @@ fn is_create(message: &MasterToAgent) -> bool {
     apply.info.as_ref().is_some_and(|info| info.r#type() == operation::Type::Create)
 }
 
-/// Returns whether a message is independent of all earlier messages that the agent has not handled yet.
+/// Returns whether a message is independent of all earlier messages that the agent has not handled
+/// yet.
 fn is_never_deferred(message: &MasterToAgent) -> bool {
     use master_to_agent::Message;
     matches!(

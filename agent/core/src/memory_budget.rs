@@ -5,21 +5,23 @@ use std::collections::BTreeMap;
 use mezzo_limits::Budget;
 use mezzo_types::{FrameworkId, Principal};
 
-/// A [`Budget`] for frameworks that also divides the memory among their principals. Once the budget is used up, a
-/// framework gets more memory if it stays within an equal share per framework, or if its principal stays within an
-/// equal share per principal. Without the second rule, a principal with hundreds of frameworks could shrink the share
-/// of every other framework to almost nothing.
+/// A [`Budget`] for frameworks that also divides the memory among their principals. Once the budget
+/// is used up, a framework gets more memory if it stays within an equal share per framework, or if
+/// its principal stays within an equal share per principal. Without the second rule, a principal
+/// with hundreds of frameworks could shrink the share of every other framework to almost nothing.
 #[derive(Debug)]
 pub struct FrameworkBudget {
     frameworks: Budget<FrameworkId>,
     principals: Budget<Option<Principal>>,
-    /// For each framework that holds memory, the principal that this memory is charged to. It is remembered because the
-    /// framework's principal can be set later, and freed memory must go back to the principal that was charged.
+    /// For each framework that holds memory, the principal that this memory is charged to. It is
+    /// remembered because the framework's principal can be set later, and freed memory must go back
+    /// to the principal that was charged.
     charged: BTreeMap<FrameworkId, Option<Principal>>,
 }
 
 impl FrameworkBudget {
-    /// Creates a budget of `max` bytes for all frameworks together, and `max_per_framework` for each.
+    /// Creates a budget of `max` bytes for all frameworks together, and `max_per_framework` for
+    /// each.
     pub fn new(max: usize, max_per_framework: usize) -> Self {
         FrameworkBudget {
             frameworks: Budget::shared(max, max_per_framework),

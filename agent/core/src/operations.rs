@@ -1,13 +1,16 @@
-//! Operations on the agent's resources: reservations and volumes. Resizes of tasks have their own steps, in `resize`.
+//! Operations on the agent's resources: reservations and volumes. Resizes of tasks have their own
+//! steps, in `resize`.
 //!
-//! Reservations and volumes outlive tasks, frameworks, reboots and even the agent's membership. The agent applies an operation in
-//! these steps:
+//! Reservations and volumes outlive tasks, frameworks, reboots and even the agent's membership. The
+//! agent applies an operation in these steps:
 //!
-//! 1. Validate the operation against the agent's total resources. Drop it if the resources that it needs are missing.
-//! 2. Create the directories of new volumes. Later operations, and the messages that depend on them, wait meanwhile.
+//! 1. Validate the operation against the agent's total resources. Drop it if the resources that it
+//!    needs are missing.
+//! 2. Create the directories of new volumes. Later operations, and the messages that depend on
+//!    them, wait meanwhile.
 //! 3. Sync the new total, the operation and its update to disk in a single write.
-//! 4. Move the directories of destroyed volumes away. Recovery repeats this step for unacknowledged operations, so that a later
-//!    volume with the same name never finds old data.
+//! 4. Move the directories of destroyed volumes away. Recovery repeats this step for unacknowledged
+//!    operations, so that a later volume with the same name never finds old data.
 //! 5. Send the update until it is acknowledged.
 
 mod error;
@@ -81,9 +84,9 @@ impl Core {
         }
         let total = self.operations.total().convert(&operation.conversions());
         let total = total.map_err(OperationError::NotApplicable)?;
-        // Reject a volume that already exists. The master checks this too, but assumes that its earlier DESTROY
-        // operations succeed. Creating the volume again would read its directory, which a task can keep locked for
-        // hours.
+        // Reject a volume that already exists. The master checks this too, but assumes that its
+        // earlier DESTROY operations succeed. Creating the volume again would read its directory,
+        // which a task can keep locked for hours.
         if let ResourceOperation::Create { volumes } = &operation
             && let Some((id, role)) = conflicting_volume_key(self.operations.total(), volumes)
         {
@@ -191,7 +194,8 @@ impl Core {
     }
 }
 
-/// Returns the [key](Resource::volume_key) of the first volume in `volumes` whose key is already used in `total`.
+/// Returns the [key](Resource::volume_key) of the first volume in `volumes` whose key is already
+/// used in `total`.
 fn conflicting_volume_key<'a>(
     total: &'a Resources,
     volumes: &'a Resources,

@@ -1,5 +1,5 @@
-//! The queue of effects that the core asks `mezzo-agent` to carry out. Checkpoint writes are numbered, so that other
-//! effects can wait until a given write is durable.
+//! The queue of effects that the core asks `mezzo-agent` to carry out. Checkpoint writes are
+//! numbered, so that other effects can wait until a given write is durable.
 
 use std::collections::VecDeque;
 
@@ -26,8 +26,8 @@ impl Output {
         self.position
     }
 
-    /// Queues an atomic write to the checkpoint. The write survives a crash of the agent process, but is not synced to
-    /// disk.
+    /// Queues an atomic write to the checkpoint. The write survives a crash of the agent process,
+    /// but is not synced to disk.
     pub(crate) fn persist(&mut self, changes: Vec<Change>) {
         self.push(Effect::Persist(Persist { changes, synced: false }));
     }
@@ -39,7 +39,8 @@ impl Output {
         }
     }
 
-    /// Queues an atomic write to the checkpoint that is synced to disk, so that it also survives a power loss.
+    /// Queues an atomic write to the checkpoint that is synced to disk, so that it also survives a
+    /// power loss.
     pub(crate) fn persist_synced(&mut self, changes: Vec<Change>) {
         self.push(Effect::Persist(Persist { changes, synced: true }));
     }

@@ -8,7 +8,8 @@ use mezzo_types::{AgentProblems, ProblemKind};
 use crate::core::Core;
 use crate::tasks::Failure;
 
-/// The machine's problems. They are not checkpointed, because the shell finds them again after a restart.
+/// The machine's problems. They are not checkpointed, because the shell finds them again after a
+/// restart.
 #[derive(Debug, Default)]
 pub(crate) struct Problems {
     current: AgentProblems,
@@ -17,8 +18,8 @@ pub(crate) struct Problems {
 }
 
 impl Problems {
-    /// Refuses a launch with these `resources` while the disk is nearly full. A launch with a persistent volume passes,
-    /// because it cannot go to another agent.
+    /// Refuses a launch with these `resources` while the disk is nearly full. A launch with a
+    /// persistent volume passes, because it cannot go to another agent.
     pub(crate) fn check_disk<'a>(
         &self,
         resources: impl IntoIterator<Item = &'a v1::Resource>,

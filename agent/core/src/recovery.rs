@@ -2,10 +2,10 @@
 //!
 //! `tasks::recovery` and `executors::recovery` list the outcomes after a restart of the agent.
 //!
-//! After a reboot no process has survived, and unsynced records may be older than the updates that the master received.
-//! The agent resends checkpointed terminal updates and silently forgets all other tasks. The master sees that these
-//! tasks are missing from the registration, and ends them itself. If the configuration has also changed incompatibly,
-//! the host joins as a new agent.
+//! After a reboot no process has survived, and unsynced records may be older than the updates that
+//! the master received. The agent resends checkpointed terminal updates and silently forgets all
+//! other tasks. The master sees that these tasks are missing from the registration, and ends them
+//! itself. If the configuration has also changed incompatibly, the host joins as a new agent.
 
 use std::collections::BTreeMap;
 
@@ -38,7 +38,8 @@ pub struct Checkpoint {
     pub completed_tasks: Vec<CompletedTaskRecord>,
     pub updates: Vec<UpdateRecord>,
     pub containers: Vec<ContainerRecord>,
-    /// The networks of the containers that have their own. The containerizer stores them, not the core.
+    /// The networks of the containers that have their own. The containerizer stores them, not the
+    /// core.
     pub networks: BTreeMap<ContainerId, Vec<NetworkInfo>>,
     /// The labels that plugins have set. The containerizer stores them too.
     pub plugin_labels: BTreeMap<ContainerId, BTreeMap<String, String>>,
@@ -52,11 +53,12 @@ pub struct Checkpoint {
 }
 
 impl Core {
-    /// Creates the state machine. `observed` covers every container that was checkpointed during this boot or found on the host.
-    /// `seed` generates ids, and must differ between runs.
+    /// Creates the state machine. `observed` covers every container that was checkpointed during
+    /// this boot or found on the host. `seed` generates ids, and must differ between runs.
     ///
     /// # Errors
-    /// The configuration is incompatible with the configuration under which the agent joined the cluster.
+    /// The configuration is incompatible with the configuration under which the agent joined the
+    /// cluster.
     pub fn recover(
         now: Now,
         config: Config,
@@ -127,8 +129,8 @@ impl Core {
         Ok(core)
     }
 
-    /// Deletes the update and description records of tasks, executors and frameworks that no longer exist. Such records
-    /// remain if their owner was dropped during this recovery.
+    /// Deletes the update and description records of tasks, executors and frameworks that no longer
+    /// exist. Such records remain if their owner was dropped during this recovery.
     fn delete_unused_records(&mut self, updates: UpdateRecords) {
         let mut deletions = updates.into_deletions();
         deletions.extend(self.descriptions.remove_unused(|key| match key {

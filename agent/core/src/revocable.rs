@@ -1,5 +1,5 @@
-//! Lending: the agent offers the CPUs and memory that regular containers leave idle as *revocable* resources, and takes
-//! them back by evicting the containers that borrowed them.
+//! Lending: the agent offers the CPUs and memory that regular containers leave idle as *revocable*
+//! resources, and takes them back by evicting the containers that borrowed them.
 //!
 //! | module | contents |
 //! |---|---|
@@ -66,7 +66,8 @@ pub(crate) struct Lending {
 struct Waiting {
     container: ContainerId,
     effect: Effect,
-    /// Number of the last eviction that makes room for the container; `None` before the victims are chosen.
+    /// Number of the last eviction that makes room for the container; `None` before the victims are
+    /// chosen.
     last_eviction: Option<u64>,
 }
 
@@ -147,7 +148,8 @@ impl Lending {
         self.is_changed = self.is_active;
     }
 
-    /// Handles the answer to [`Effect::SampleCpu`]. Returns the container to evict for quality of service, if any.
+    /// Handles the answer to [`Effect::SampleCpu`]. Returns the container to evict for quality of
+    /// service, if any.
     fn sampled(
         &mut self,
         now: Now,

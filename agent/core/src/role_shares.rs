@@ -25,8 +25,8 @@ impl TopLevelRole {
 pub(crate) struct RoleShares(Budget<(FrameworkId, TopLevelRole)>);
 
 impl RoleShares {
-    /// Returns whether the role may take `amount` of the `free` amount that its framework has left. Masters of earlier
-    /// releases send no role; only the framework's limit applies then.
+    /// Returns whether the role may take `amount` of the `free` amount that its framework has left.
+    /// Masters of earlier releases send no role; only the framework's limit applies then.
     pub(crate) fn fits(
         &self,
         framework: &FrameworkId,

@@ -1,10 +1,12 @@
 //! The shutdown or reboot of the machine.
 //!
-//! The agent announces the shutdown to the master, so that frameworks with the capability `AGENT_CONDITIONS` move or
-//! stop their tasks. If they do not, for example because the whole cluster powers off, the agent kills these tasks as in
-//! a drain, with their full grace periods. The tasks of other frameworks end with the machine, as in Mesos.
+//! The agent announces the shutdown to the master, so that frameworks with the capability
+//! `AGENT_CONDITIONS` move or stop their tasks. If they do not, for example because the whole
+//! cluster powers off, the agent kills these tasks as in a drain, with their full grace periods.
+//! The tasks of other frameworks end with the machine, as in Mesos.
 //!
-//! The shutdown is not checkpointed, because it ends with the boot. The shell repeats the input after a restart.
+//! The shutdown is not checkpointed, because it ends with the boot. The shell repeats the input
+//! after a restart.
 
 use std::time::Duration;
 
@@ -17,15 +19,18 @@ use mezzo_types::Now;
 use crate::core::Core;
 use crate::tasks::{Failure, KillCause, Task, TaskKey};
 
-/// Time that frameworks have to move their tasks. The app scheduler stops its last instances after 20 s.
+/// Time that frameworks have to move their tasks. The app scheduler stops its last instances after
+/// 20 s.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(25);
-/// Time without a master after which the agent stops waiting for frameworks. It outlasts a change of leader.
+/// Time without a master after which the agent stops waiting for frameworks. It outlasts a change
+/// of leader.
 const MASTER_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time that frameworks have to acknowledge the ends of their tasks. The agent resends the rest after the reboot.
+/// Time that frameworks have to acknowledge the ends of their tasks. The agent resends the rest
+/// after the reboot.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The progress of an announced shutdown. The numbers count only tasks of frameworks with the capability
-/// `AGENT_CONDITIONS`.
+/// The progress of an announced shutdown. The numbers count only tasks of frameworks with the
+/// capability `AGENT_CONDITIONS`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ShutdownProgress {
     /// The agent waits for frameworks to move or stop their tasks.
@@ -166,7 +171,8 @@ impl Core {
         }
     }
 
-    /// Returns the tasks that a shutdown waits for. An ended task is included until its end is acknowledged.
+    /// Returns the tasks that a shutdown waits for. An ended task is included until its end is
+    /// acknowledged.
     fn awaited_tasks(&self) -> impl Iterator<Item = (&TaskKey, &Task)> {
         let frameworks = self.frameworks.infos().filter(|info| follows_conditions(info));
         let ids = frameworks.filter_map(|info| info.id.as_ref());

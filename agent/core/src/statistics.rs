@@ -19,12 +19,12 @@ pub struct Statistics {
     pub container_launch_errors: u64,
     pub acknowledgements_valid: u64,
     pub acknowledgements_invalid: u64,
-    /// Numbers of executors launched and ended. A command task has no executor process, so its launch is not counted,
-    /// but its end counts in `executors_ended`.
+    /// Numbers of executors launched and ended. A command task has no executor process, so its
+    /// launch is not counted, but its end counts in `executors_ended`.
     pub executors_launched: u64,
     pub executors_ended: u64,
-    /// Messages between frameworks and executors, in both directions. A message is valid if it was forwarded, and
-    /// invalid if it was dropped because the receiver could not be reached.
+    /// Messages between frameworks and executors, in both directions. A message is valid if it was
+    /// forwarded, and invalid if it was dropped because the receiver could not be reached.
     pub messages_valid: u64,
     pub messages_invalid: u64,
     /// Updates from executors. An update is invalid if it is malformed or names an unknown task.
@@ -43,8 +43,8 @@ pub struct Statistics {
     /// Finished health checks, and the failures among them.
     pub health_checks: u64,
     pub health_checks_failed: u64,
-    /// Number of finished general checks (`TaskInfo.check`, as opposed to health checks), and how many of them produced
-    /// no result.
+    /// Number of finished general checks (`TaskInfo.check`, as opposed to health checks), and how
+    /// many of them produced no result.
     pub checks: u64,
     pub checks_failed: u64,
     /// Number of health checks and general checks (`TaskInfo.check`) that the agent could not run.

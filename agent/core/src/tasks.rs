@@ -73,8 +73,8 @@ impl Core {
         }
     }
 
-    /// Adds the task's checkpoint record to `changes`. Also adds the separate record of a large `TaskInfo` or
-    /// `FrameworkInfo`, unless that record exists already.
+    /// Adds the task's checkpoint record to `changes`. Also adds the separate record of a large
+    /// `TaskInfo` or `FrameworkInfo`, unless that record exists already.
     pub(crate) fn record_task(&mut self, key: &TaskKey, changes: &mut Vec<Change>) {
         let Some(task) = self.tasks.get(key) else { return };
         let record = TaskRecord {
@@ -101,7 +101,8 @@ impl Core {
         }
     }
 
-    /// Reports a task's terminal status. If the task's framework was removed, forgets the task without a report.
+    /// Reports a task's terminal status. If the task's framework was removed, forgets the task
+    /// without a report.
     pub(crate) fn end_task(&mut self, now: Now, key: &TaskKey, mut status: v1::TaskStatus) {
         let Some(task) = self.tasks.get(key) else { return };
         let executor = task.executor_key(key);

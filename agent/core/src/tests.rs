@@ -1,5 +1,5 @@
-//! Test harness: runs the agent's core with simulated I/O. The harness keeps the checkpoint records and the links to
-//! the master, and formats each effect as one line of text.
+//! Test harness: runs the agent's core with simulated I/O. The harness keeps the checkpoint records
+//! and the links to the master, and formats each effect as one line of text.
 
 mod checks;
 mod disk_space;
@@ -319,7 +319,8 @@ impl World {
         record.latest.clone().expect("the task has a status")
     }
 
-    /// Returns whether the task's record has a status. A task that is still being launched has no status.
+    /// Returns whether the task's record has a status. A task that is still being launched has no
+    /// status.
     pub fn has_status(&self, id: &str) -> bool {
         self.records.tasks[&("f".to_owned(), id.to_owned())].latest.is_some()
     }

@@ -1,4 +1,5 @@
-//! Status updates of tasks. The agent checkpoints an update, then sends it until the framework acknowledges it.
+//! Status updates of tasks. The agent checkpoints an update, then sends it until the framework
+//! acknowledges it.
 
 mod backlog;
 mod nesting;
@@ -18,7 +19,8 @@ use crate::effect::Change;
 use crate::tasks::TaskKey;
 
 impl Core {
-    /// Checkpoints a new status of a task together with `changes`, then sends it. A terminal status ends the task.
+    /// Checkpoints a new status of a task together with `changes`, then sends it. A terminal status
+    /// ends the task.
     pub(crate) fn report(
         &mut self,
         now: Now,
@@ -30,7 +32,8 @@ impl Core {
         self.report_with_uuid(now, key, uuid, status, changes);
     }
 
-    /// Reports `TASK_STARTING` and `TASK_RUNNING` for a command task. Both updates are stored in one checkpoint write.
+    /// Reports `TASK_STARTING` and `TASK_RUNNING` for a command task. Both updates are stored in
+    /// one checkpoint write.
     pub(crate) fn report_running(&mut self, now: Now, key: &TaskKey, mut changes: Vec<Change>) {
         let starting = self.status(now, key, TaskState::TaskStarting, Source::Executor);
         let uuid = self.ids.next_uuid();
@@ -54,8 +57,8 @@ impl Core {
         if is_terminal(status.state()) {
             former_executor = task.executor_key(key);
             *self.statistics.tasks_ended.entry(status.state()).or_default() += 1;
-            // The agent itself acts as the executor of a command task, so the metrics also count the end of such a task
-            // as the end of an executor.
+            // The agent itself acts as the executor of a command task, so the metrics also count
+            // the end of such a task as the end of an executor.
             self.statistics.executors_ended += u64::from(former_executor.is_none());
         }
         if self.add_update(now, key, uuid, status, &mut changes) {
@@ -68,8 +71,8 @@ impl Core {
         }
     }
 
-    /// Applies a status to its task, and queues the update to be sent once the next checkpoint write is durable.
-    /// Returns whether the task record needs rewriting.
+    /// Applies a status to its task, and queues the update to be sent once the next checkpoint
+    /// write is durable. Returns whether the task record needs rewriting.
     pub(crate) fn add_update(
         &mut self,
         now: Now,
@@ -79,7 +82,8 @@ impl Core {
         changes: &mut Vec<Change>,
     ) -> bool {
         status.uuid = Some(Bytes::copy_from_slice(uuid.as_bytes()));
-        // Copy `data`. It shares the buffer of the received message, and would keep that whole buffer in memory.
+        // Copy `data`. It shares the buffer of the received message, and would keep that whole
+        // buffer in memory.
         status.data = status.data.map(|data| Bytes::copy_from_slice(&data));
         let Some(state_changed) = self.update_task(key, |task| task.apply_status(&status)) else {
             return false;
@@ -122,8 +126,9 @@ impl Core {
     pub(crate) fn acknowledge(&mut self, now: Now, message: Acknowledge) {
         let key: TaskKey = (message.framework_id.into(), message.task_id.into());
         if !self.tasks.contains(&key) {
-            // The framework acknowledged an update that the agent did not store, and may now reuse the task id. Discard
-            // deferred kills of the old task, for the same reason as in the `Closed` case below.
+            // The framework acknowledged an update that the agent did not store, and may now reuse
+            // the task id. Discard deferred kills of the old task, for the same reason as in the
+            // `Closed` case below.
             self.link.discard_deferred_kills(&key);
         }
         let mut changes = Vec::new();
@@ -136,8 +141,9 @@ impl Core {
             AcknowledgeOutcome::Duplicate => {}
             AcknowledgeOutcome::Advanced => {
                 let in_task_record = changes.is_empty();
-                // Rewrite the task record if the acknowledged update is stored inside it. Also rewrite it if no
-                // unacknowledged update is left, because then only the task record can hold the task's latest status.
+                // Rewrite the task record if the acknowledged update is stored inside it. Also
+                // rewrite it if no unacknowledged update is left, because then only the task record
+                // can hold the task's latest status.
                 if in_task_record || self.updates.pending(&key).next().is_none() {
                     self.record_task(&key, &mut changes);
                 }
@@ -145,9 +151,9 @@ impl Core {
                 self.report_postponed_check(now, &key);
             }
             AcknowledgeOutcome::Closed => {
-                // The acknowledgement may have overtaken a deferred kill, so discard such kills. Otherwise the agent
-                // would answer the kill with TASK_DROPPED, and the master would apply that answer to a new task that
-                // reuses the id.
+                // The acknowledgement may have overtaken a deferred kill, so discard such kills.
+                // Otherwise the agent would answer the kill with TASK_DROPPED, and the master would
+                // apply that answer to a new task that reuses the id.
                 self.link.discard_deferred_kills(&key);
                 self.forget_task(now, &key);
             }

@@ -31,11 +31,13 @@ pub struct DeletedFile {
     pub usage: Usage,
 }
 
-/// Returns each deleted file of the processes once, and skips processes that exit. `proceed` is called before each
-/// descriptor and mapping. It may sleep, or return false to end the search. Files on the devices that `is_remote`
-/// accepts are skipped, because statfs(2) waits for their servers.
+/// Returns each deleted file of the processes once, and skips processes that exit. `proceed` is
+/// called before each descriptor and mapping. It may sleep, or return false to end the search.
+/// Files on the devices that `is_remote` accepts are skipped, because statfs(2) waits for their
+/// servers.
 ///
-/// Misses a file whose only descriptor is in the queue of a Unix socket, because `/proc` does not show such files.
+/// Misses a file whose only descriptor is in the queue of a Unix socket, because `/proc` does not
+/// show such files.
 pub fn deleted_files(
     pids: &[i32],
     is_remote: impl Fn(u64) -> bool,
@@ -51,8 +53,8 @@ pub fn deleted_files(
         .take(FILES_MAX)
 }
 
-/// Returns a thread for each descriptor table of a process. The main thread is not enough: it may have exited, and
-/// other threads may have unshared their tables.
+/// Returns a thread for each descriptor table of a process. The main thread is not enough: it may
+/// have exited, and other threads may have unshared their tables.
 fn threads_with_own_descriptors(pid: i32) -> Vec<i32> {
     let paths = entries(format!("/proc/{pid}/task"));
     let mut threads =

@@ -31,7 +31,8 @@ pub enum NoQuotas {
 /// The file system of a directory.
 #[derive(Debug)]
 pub struct FileSystem {
-    /// The directory that was probed. It is not kept open, so that the file system can be unmounted.
+    /// The directory that was probed. It is not kept open, so that the file system can be
+    /// unmounted.
     pub path: PathBuf,
     /// The `st_dev` of the directory.
     pub device: u64,

@@ -1,12 +1,13 @@
 //! A seccomp filter that keeps files in their project.
 //!
-//! The owner of a file may change its project, and may stop a directory from passing its project on. The filter is
-//! written in classic BPF, because libseccomp can neither deny one ioctl request in a profile that allows `ioctl`, nor
-//! name a system call that is newer than the library.
+//! The owner of a file may change its project, and may stop a directory from passing its project
+//! on. The filter is written in classic BPF, because libseccomp can neither deny one ioctl request
+//! in a profile that allows `ioctl`, nor name a system call that is newer than the library.
 
 use mezzo_agent_sys::FS_IOC_FSSETXATTR;
 
-/// The denied ioctl requests. The last two are `FS_IOC_SETFLAGS` for 64-bit and for 32-bit programs.
+/// The denied ioctl requests. The last two are `FS_IOC_SETFLAGS` for 64-bit and for 32-bit
+/// programs.
 const REQUESTS: [u32; 3] = [FS_IOC_FSSETXATTR, 0x4008_6602, 0x4004_6602];
 /// The `AUDIT_ARCH_…` value and the number of `ioctl` on x86-64, x32, x86, AArch64 and ARM.
 const IOCTLS: [(u32, u32); 5] = [
@@ -31,8 +32,9 @@ const ALLOW: u32 = 0x7fff_0000;
 /// A `struct sock_filter`.
 type Instruction = [u8; 8];
 
-/// Returns a filter that fails all changes of projects and of `chattr` flags with EPERM, and passes other system calls
-/// on to `filter`. Both are in the kernel's memory layout. An empty `filter` allows everything.
+/// Returns a filter that fails all changes of projects and of `chattr` flags with EPERM, and passes
+/// other system calls on to `filter`. Both are in the kernel's memory layout. An empty `filter`
+/// allows everything.
 pub fn forbid_project_changes(filter: &[u8]) -> Vec<u8> {
     let deny = |offset, value| when(offset, value, &[finish(FAIL_WITH_EPERM)]);
     let requests = REQUESTS.map(|request| deny(REQUEST, request)).concat();
@@ -46,7 +48,8 @@ pub fn forbid_project_changes(filter: &[u8]) -> Vec<u8> {
     [program.as_flattened(), filter].concat()
 }
 
-/// Runs `body`, which must be shorter than 256 instructions, if the word at `offset` equals `value`.
+/// Runs `body`, which must be shorter than 256 instructions, if the word at `offset` equals
+/// `value`.
 fn when(offset: u32, value: u32, body: &[Instruction]) -> Vec<Instruction> {
     const LOAD: u16 = 0x20;
     const JUMP_IF_EQUAL: u16 = 0x15;

@@ -1,13 +1,16 @@
 //! Measures and limits the disk space of directory trees. Knows nothing about tasks.
 //!
-//! - [`FileSystem`], [`Project`]: project quotas, with which the kernel counts and limits a tree on ext4 and XFS;
-//! - [`create_uncounted`], [`rename_uncounted`], [`stop_counting`]: files in such a tree that its quota ignores;
+//! - [`FileSystem`], [`Project`]: project quotas, with which the kernel counts and limits a tree on
+//!   ext4 and XFS;
+//! - [`create_uncounted`], [`rename_uncounted`], [`stop_counting`]: files in such a tree that its
+//!   quota ignores;
 //! - [`forbid_project_changes`]: the seccomp filter that keeps files in their project;
 //! - [`walk`](fn@walk), [`deleted_files`]: measuring without quotas;
 //! - [`Reserve`], [`Shortage`]: the free space to keep;
 //! - [`Cleanup`], [`Growth`]: the choice of victims when that space is missing.
 //!
-//! Hostile processes may change the trees at any time. They can also delay each call that accesses their files.
+//! Hostile processes may change the trees at any time. They can also delay each call that accesses
+//! their files.
 
 mod deleted;
 mod file_system;

@@ -1,19 +1,21 @@
-//! The policy for a file system that lacks its reserve, without I/O. The cheapest victim goes first:
+//! The policy for a file system that lacks its reserve, without I/O. The cheapest victim goes
+//! first:
 //!
 //! 1. data, in the order of [`Cleanup::ORDER`];
 //! 2. new launches;
-//! 3. a container that grows, which [`Growth`] chooses. It has its grace period unless the shortage is
-//!    [critical](Shortage::is_critical).
+//! 3. a container that grows, which [`Growth`] chooses. It has its grace period unless the shortage
+//!    is [critical](Shortage::is_critical).
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use crate::{Shortage, Usage};
 
-/// Time for a killed container to exit, and for the removal of its files to begin. A container that is stuck in the
-/// kernel shields other containers only for this long.
+/// Time for a killed container to exit, and for the removal of its files to begin. A container that
+/// is stuck in the kernel shields other containers only for this long.
 pub const RELEASE_TIME: Duration = Duration::from_secs(5);
-/// Number of negligible amounts that all containers together may add: a quarter of the automatic reserve.
+/// Number of negligible amounts that all containers together may add: a quarter of the automatic
+/// reserve.
 const NEGLIGIBLE_AMOUNTS_MAX: u64 = 16;
 
 /// Data that can be deleted without harm to a running container.
@@ -43,7 +45,8 @@ pub enum Ending {
     Kill,
 }
 
-/// The amounts by which a container [exceeds](Shortage::excess) its allocation on one file system, and its state.
+/// The amounts by which a container [exceeds](Shortage::excess) its allocation on one file system,
+/// and its state.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Footprint {
     /// The sandbox without its logs, and the writable layers.
@@ -54,7 +57,8 @@ pub struct Footprint {
     /// CPU time that the container has used, if it is known.
     pub cpu_ns: Option<u64>,
     pub ending: Option<Ending>,
-    /// True if the container is older than the agent's process. Its first measurement then shows no growth.
+    /// True if the container is older than the agent's process. Its first measurement then shows no
+    /// growth.
     pub is_recovered: bool,
 }
 
@@ -84,7 +88,8 @@ impl History {
         let mut growth = latest.files.beyond(baseline.files);
         // A container that has not run is not the writer of a shared volume.
         let has_run = latest.cpu_ns.is_none() || latest.cpu_ns != baseline.cpu_ns;
-        // Stopping the writer of a volume frees nothing, so it waits while there is room for a later grace period.
+        // Stopping the writer of a volume frees nothing, so it waits while there is room for a
+        // later grace period.
         if has_run && shortage.is_serious() {
             growth += latest.volumes.beyond(baseline.volumes);
         }
@@ -101,8 +106,9 @@ impl History {
 }
 
 impl<Id: Ord> Growth<Id> {
-    /// Begins with the last measurements `before` the shortage, and the first measurements `during` it. The files that
-    /// appeared between the two count as growth only if their removal would end the shortage.
+    /// Begins with the last measurements `before` the shortage, and the first measurements `during`
+    /// it. The files that appeared between the two count as growth only if their removal would end
+    /// the shortage.
     pub fn new(
         shortage: &Shortage,
         before: &BTreeMap<Id, Footprint>,
@@ -143,13 +149,14 @@ impl<Id: Ord> Growth<Id> {
         }
     }
 
-    /// Returns whether a container is ending, so that [`victim`](Self::victim) can change with time alone.
+    /// Returns whether a container is ending, so that [`victim`](Self::victim) can change with time
+    /// alone.
     pub fn awaits_release(&self, now: Instant) -> bool {
         self.containers.values().any(|history| history.is_releasing(now))
     }
 
-    /// Returns the container that has added most of the missing resource, with its growth. Returns `None` if the
-    /// growth is negligible, or if the containers that are ending will free enough.
+    /// Returns the container that has added most of the missing resource, with its growth. Returns
+    /// `None` if the growth is negligible, or if the containers that are ending will free enough.
     pub fn victim(&self, now: Instant, shortage: &Shortage) -> Option<(&Id, Usage)> {
         let releasing = self.containers.values().filter(|history| history.is_releasing(now));
         let released = releasing.map(|history| history.latest.files + history.latest.logs).sum();

@@ -1,7 +1,8 @@
 //! Projects: sets of files that the kernel counts and limits together.
 //!
-//! The file system is the only record of project ids. A directory has its id, and an id is free if no file has it. So
-//! no crash can leak an id, and an id is not reused while old files would count against its new owner.
+//! The file system is the only record of project ids. A directory has its id, and an id is free if
+//! no file has it. So no crash can leak an id, and an id is not reused while old files would count
+//! against its new owner.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -21,14 +22,16 @@ use rustix::fs::fstat;
 
 use crate::{FileSystem, Usage};
 
-/// The ids that this crate assigns. Administrators, Docker, Mesos and the kubelet use far lower ids.
+/// The ids that this crate assigns. Administrators, Docker, Mesos and the kubelet use far lower
+/// ids.
 const IDS: Range<u32> = 1 << 30..1 << 31;
 /// Number of ids, as a power of two, among which the search for a free id begins.
 const FIRST_WINDOW_BITS: u32 = 12;
 /// Number of random ids that are tried before the window is doubled.
 const TRIES_PER_WINDOW: usize = 4;
 
-/// The open projects, by device and id. Like the ids themselves, the table is shared by the whole process.
+/// The open projects, by device and id. Like the ids themselves, the table is shared by the whole
+/// process.
 static OPEN: Mutex<BTreeMap<(u64, u32), Weak<Project>>> = Mutex::new(BTreeMap::new());
 
 /// The only handle to a project in this process. Dropping it changes nothing on the disk.
@@ -67,7 +70,8 @@ impl Project {
         Err(io::Error::other("found no free project id"))
     }
 
-    /// Opens the project that an earlier process created for `directory`. Call [`set_limit`](Self::set_limit) next.
+    /// Opens the project that an earlier process created for `directory`. Call
+    /// [`set_limit`](Self::set_limit) next.
     pub fn recover(file_system: &Arc<FileSystem>, directory: &Path) -> Option<Arc<Project>> {
         file_system.quotas.ok()?;
         let directory = File::open(directory).ok()?;
@@ -110,7 +114,8 @@ impl Project {
         Some(project)
     }
 
-    /// Adds a directory of the same file system, and all its future files. Its existing files stay uncounted.
+    /// Adds a directory of the same file system, and all its future files. Its existing files stay
+    /// uncounted.
     ///
     /// # Errors
     /// Fails if the directory is missing.
@@ -118,8 +123,8 @@ impl Project {
         set_project_id(File::open(directory)?, self.id, true)
     }
 
-    /// Sets or removes the limit. Beyond it, writes fail with EDQUOT on ext4, and with ENOSPC on XFS. A limit below the
-    /// usage deletes nothing.
+    /// Sets or removes the limit. Beyond it, writes fail with EDQUOT on ext4, and with ENOSPC on
+    /// XFS. A limit below the usage deletes nothing.
     ///
     /// # Errors
     /// Fails if the file system is read-only or has no room for the quota record.
@@ -161,8 +166,8 @@ impl Drop for Project {
     }
 }
 
-/// Returns random ids from a growing window. That finds a free id in a logarithmic number of tries, and keeps the ids
-/// dense: the quota files never shrink, and need a block for each cluster of ids.
+/// Returns random ids from a growing window. That finds a free id in a logarithmic number of tries,
+/// and keeps the ids dense: the quota files never shrink, and need a block for each cluster of ids.
 fn candidate_ids() -> impl Iterator<Item = u32> {
     let random = RandomState::new();
     let windows =

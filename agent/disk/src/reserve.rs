@@ -10,13 +10,15 @@ use crate::Usage;
 
 /// The automatic reserve on a large file system.
 const AUTOMATIC: Usage = Usage { bytes: 1 << 30, inodes: 16_384 };
-/// The automatic reserve is at most a fifth of the file system. That is a little more than the share below which a
-/// store on a small disk rejects new work.
+/// The automatic reserve is at most a fifth of the file system. That is a little more than the
+/// share below which a store on a small disk rejects new work.
 const AUTOMATIC_DIVISOR: u64 = 5;
-/// An excess below this fraction of the automatic reserve is too small to be the cause of a shortage.
+/// An excess below this fraction of the automatic reserve is too small to be the cause of a
+/// shortage.
 const NEGLIGIBLE_DIVISOR: u64 = 64;
 
-/// The size and the free space of a file system. Both have 0 inodes if their number is not limited, as on btrfs.
+/// The size and the free space of a file system. Both have 0 inodes if their number is not limited,
+/// as on btrfs.
 #[derive(Clone, Copy, Debug)]
 pub struct Space {
     pub total: Usage,
@@ -69,7 +71,8 @@ impl Reserve {
         }
     }
 
-    /// Returns the shortage on the file system of `path`. A file system that cannot be queried has no shortage.
+    /// Returns the shortage on the file system of `path`. A file system that cannot be queried has
+    /// no shortage.
     pub fn shortage(self, path: &Path) -> Option<Shortage> {
         self.shortage_of(Space::of(path).ok()?)
     }
@@ -88,8 +91,9 @@ pub struct Shortage {
 }
 
 impl Shortage {
-    /// Returns the amounts by which `usage` exceeds an allocation. The allocation includes the same share of the file
-    /// system's inodes as of its bytes, because the limits on inodes can add up to more than the file system has.
+    /// Returns the amounts by which `usage` exceeds an allocation. The allocation includes the same
+    /// share of the file system's inodes as of its bytes, because the limits on inodes can add up
+    /// to more than the file system has.
     pub fn excess(&self, usage: Usage, allocated_bytes: u64) -> Usage {
         let total = self.space.total;
         let inodes = allocated_bytes as f64 / total.bytes as f64 * total.inodes as f64;
@@ -102,7 +106,8 @@ impl Shortage {
         self.missing.exceeds(Usage { bytes: bytes / 4, inodes: inodes / 4 })
     }
 
-    /// Returns whether less than half of the reserve is left. The rest is not spent on grace periods.
+    /// Returns whether less than half of the reserve is left. The rest is not spent on grace
+    /// periods.
     pub fn is_critical(&self) -> bool {
         self.missing.exceeds(self.space.free)
     }
@@ -113,7 +118,8 @@ impl Shortage {
     }
 }
 
-/// Names the missing resource and its reserve, so the text stays the same while the free space changes.
+/// Names the missing resource and its reserve, so the text stays the same while the free space
+/// changes.
 impl fmt::Display for Shortage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let reserve = self.space.free + self.missing;

@@ -1,8 +1,9 @@
 //! Files that are in the directory of a project, but not in the project.
 //!
-//! The kernel creates each file in its directory's project, and refuses with EXDEV to link or rename a file of another
-//! project, even within the directory. So these functions keep the file in the project for a moment, with a raised
-//! limit. In a directory without an open [`Project`], they are plain system calls.
+//! The kernel creates each file in its directory's project, and refuses with EXDEV to link or
+//! rename a file of another project, even within the directory. So these functions keep the file in
+//! the project for a moment, with a raised limit. In a directory without an open [`Project`], they
+//! are plain system calls.
 
 use std::fs::File;
 use std::io;
@@ -34,7 +35,8 @@ pub fn create_uncounted(directory: BorrowedFd<'_>, name: &str) -> io::Result<Fil
     })
 }
 
-/// Renames a file within `directory`. An uncounted file stays uncounted, unless this process is killed meanwhile.
+/// Renames a file within `directory`. An uncounted file stays uncounted, unless this process is
+/// killed meanwhile.
 ///
 /// # Errors
 /// Fails as rename(2) does.
@@ -63,8 +65,9 @@ pub fn stop_counting(directory: BorrowedFd<'_>, name: &str) -> io::Result<()> {
     Project::of(&file).map_or(Ok(()), |project| leave(&project, &file, directory, name))
 }
 
-/// Takes `file` out of the project, if `name` is its only name. The file's owner may have renamed or linked it while it
-/// was in the project, to get an uncounted file that the caller does not know.
+/// Takes `file` out of the project, if `name` is its only name. The file's owner may have renamed
+/// or linked it while it was in the project, to get an uncounted file that the caller does not
+/// know.
 fn leave(project: &Project, file: &File, directory: BorrowedFd<'_>, name: &str) -> io::Result<()> {
     let inode = file.metadata()?.ino();
     // Check afterwards, when the kernel refuses further names.
@@ -80,7 +83,8 @@ fn project_of(directory: BorrowedFd<'_>) -> Option<Arc<Project>> {
     Project::of(openat(directory, ".", OFlags::CLOEXEC, Mode::empty()).ok()?)
 }
 
-/// Checks the type of a file before opening it, because opening a pipe or a device can block or have effects.
+/// Checks the type of a file before opening it, because opening a pipe or a device can block or
+/// have effects.
 fn open_regular(directory: BorrowedFd<'_>, name: &str) -> io::Result<File> {
     let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let file = File::from(openat(directory, name, flags, Mode::empty())?);

@@ -3,8 +3,8 @@
 use std::iter::Sum;
 use std::ops::{Add, AddAssign};
 
-/// Disk space for which a limit allows one inode. It is the usual block size, so only empty files and links reach the
-/// limit on inodes first.
+/// Disk space for which a limit allows one inode. It is the usual block size, so only empty files
+/// and links reach the limit on inodes first.
 const BYTES_PER_INODE: u64 = 4096;
 /// Number of inodes that even the smallest limit allows.
 const INODES_MIN: u64 = 1024;
@@ -30,8 +30,8 @@ impl Usage {
         Usage { bytes: blocks.saturating_mul(BLOCK_BYTES), inodes: 1 }
     }
 
-    /// Leaves out the space that XFS preallocates behind a growing file of this `length`, and frees later. XFS takes up
-    /// to twice the length, so a file with more space has asked for that space.
+    /// Leaves out the space that XFS preallocates behind a growing file of this `length`, and frees
+    /// later. XFS takes up to twice the length, so a file with more space has asked for that space.
     pub(crate) fn without_preallocation(self, length: u64) -> Usage {
         let needed = length.div_ceil(BYTES_PER_INODE).saturating_mul(BYTES_PER_INODE);
         match (needed..=needed.saturating_mul(3)).contains(&self.bytes) {

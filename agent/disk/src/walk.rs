@@ -14,12 +14,14 @@ use rustix::io::Errno;
 use crate::Usage;
 use crate::file_system::XFS_SUPER_MAGIC;
 
-/// Number of ancestors that stay open. Deeper ancestors are closed, and reopened through `..`, so that a tree of any
-/// depth needs few descriptors.
+/// Number of ancestors that stay open. Deeper ancestors are closed, and reopened through `..`, so
+/// that a tree of any depth needs few descriptors.
 const OPEN_ANCESTORS_MAX: usize = 16;
-/// Maximum number of inodes that a walk remembers in order to count them once. They take about 35 MB.
+/// Maximum number of inodes that a walk remembers in order to count them once. They take about
+/// 35 MB.
 const REMEMBERED_MAX: usize = 1 << 20;
-/// Size from which a file with one link is remembered. A walk meets such a file twice if the file is moved meanwhile.
+/// Size from which a file with one link is remembered. A walk meets such a file twice if the file
+/// is moved meanwhile.
 const REMEMBERED_BYTES_MIN: u64 = 256 << 10;
 
 const DIRECTORY: OFlags = OFlags::DIRECTORY.union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
@@ -27,11 +29,12 @@ const DIRECTORY: OFlags = OFlags::DIRECTORY.union(OFlags::NOFOLLOW).union(OFlags
 /// Device and inode number. The subvolumes of a btrfs file system have different devices.
 type FileId = (u64, u64);
 
-/// Returns the usage of the tree at `root`, or zero if `root` is missing. Follows no symbolic links, enters no mounts,
-/// and counts a file with several links once.
+/// Returns the usage of the tree at `root`, or zero if `root` is missing. Follows no symbolic
+/// links, enters no mounts, and counts a file with several links once.
 ///
-/// `is_excluded` selects by name the regular files directly in `root` that do not count. `proceed` is called with the
-/// usage so far before each entry. It may sleep, or return false to end the walk with that usage.
+/// `is_excluded` selects by name the regular files directly in `root` that do not count. `proceed`
+/// is called with the usage so far before each entry. It may sleep, or return false to end the walk
+/// with that usage.
 ///
 /// # Errors
 /// Fails on I/O errors and for lack of descriptors, but not because the tree changes.
@@ -151,7 +154,8 @@ fn id(stat: &Stat) -> FileId {
     (stat.st_dev, stat.st_ino)
 }
 
-/// Returns `None` if a file has been removed or replaced, or is covered by a mount. A FUSE mount denies access even to root.
+/// Returns `None` if a file has been removed or replaced, or is covered by a mount. A FUSE mount
+/// denies access even to root.
 fn unless_changed<T>(result: Result<T, Errno>) -> io::Result<Option<T>> {
     match result {
         Ok(value) => Ok(Some(value)),

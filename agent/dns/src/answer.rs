@@ -12,7 +12,8 @@ use mezzo_proto::v1::state::Port;
 use crate::clients::Transport;
 use crate::query::{Selection, name_of, zone_of};
 
-/// Time for which clients may cache an answer. It is short, because tasks move and the agent is near.
+/// Time for which clients may cache an answer. It is short, because tasks move and the agent is
+/// near.
 const TTL_S: u32 = 1;
 /// Largest UDP response that is not fragmented on common networks (DNS Flag Day 2020).
 const UDP_BYTES_MAX: u16 = 1232;
@@ -76,8 +77,8 @@ pub(crate) fn instance_at(address: IpAddr) -> Instance {
     Instance { addresses: vec![address.to_string()], ..Instance::default() }
 }
 
-/// Returns an instance as a bridged task sees it. Such a task has its own loopback interface, so it reaches the machine of
-/// an agent on loopback at `gateway`.
+/// Returns an instance as a bridged task sees it. Such a task has its own loopback interface, so it
+/// reaches the machine of an agent on loopback at `gateway`.
 pub(crate) fn seen_from_bridge(instance: &Instance, gateway: IpAddr) -> Instance {
     let mut seen = instance.clone();
     if instance.host_address.parse().is_ok_and(|host: IpAddr| host.is_loopback()) {
@@ -114,8 +115,8 @@ fn endpoints(instances: &[Instance], selection: &Selection) -> BTreeSet<(IpAddr,
     endpoints.take(ANSWERS_MAX).collect()
 }
 
-/// Encodes a response. If it is too long, drops the additional records, and then answers. The remaining answers serve
-/// the clients that do not retry over TCP.
+/// Encodes a response. If it is too long, drops the additional records, and then answers. The
+/// remaining answers serve the clients that do not retry over TCP.
 pub(crate) fn encode(
     request: &Message,
     mut response: Message,

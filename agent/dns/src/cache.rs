@@ -16,7 +16,8 @@ const FRESH: Duration = Duration::from_secs(1);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(4);
 /// Time from the start of a lookup after which clients get the previous answer instead (RFC 8767).
 const STALE_AFTER: Duration = Duration::from_millis(250);
-/// Maximum number of concurrent lookups. They share the agent's connection to the master with its status updates.
+/// Maximum number of concurrent lookups. They share the agent's connection to the master with its
+/// status updates.
 const LOOKUPS_MAX: usize = 16;
 /// Maximum memory of the answers; enough for 10,000 names with three instances each.
 const ANSWER_BYTES_MAX: u64 = 32 << 20;
@@ -68,7 +69,8 @@ struct Lookup {
 #[derive(Debug)]
 pub(crate) struct Cache {
     directory: Arc<dyn Directory>,
-    /// The last answer for each name that has instances. Queries for random names cannot displace these answers.
+    /// The last answer for each name that has instances. Queries for random names cannot displace
+    /// these answers.
     answers: moka::sync::Cache<Key, Arc<[Instance]>>,
     recent: moka::sync::Cache<Key, Lookup>,
     lookups: Semaphore,
@@ -118,7 +120,8 @@ impl Cache {
         self.answers.insert(key, cached.into());
     }
 
-    /// Returns a name's instances, or `None` if they are unknown. Asks the master only if `may_look_up` agrees.
+    /// Returns a name's instances, or `None` if they are unknown. Asks the master only if
+    /// `may_look_up` agrees.
     pub(crate) async fn get(
         self: &Arc<Self>,
         key: &Key,
@@ -160,7 +163,8 @@ impl Cache {
     }
 
     async fn fetch(&self, key: &Key) -> Option<LookupResponse> {
-        // After SERVFAIL, glibc asks the host's resolver, which denies that the name exists. A late answer is better.
+        // After SERVFAIL, glibc asks the host's resolver, which denies that the name exists. A late
+        // answer is better.
         if !self.contains(key) {
             self.directory.connected().await;
         }

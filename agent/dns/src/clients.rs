@@ -9,7 +9,8 @@ use mezzo_limits::{Budget, Rate, TokenBucket};
 use moka::sync::Cache;
 use parking_lot::{Mutex, MutexGuard};
 
-/// Maximum number of open queries and connections in each [`Pool`], in total and of one client. Each holds a few sockets.
+/// Maximum number of open queries and connections in each [`Pool`], in total and of one client.
+/// Each holds a few sockets.
 const OPEN_MAX: usize = 1024;
 pub(crate) const OPEN_PER_CLIENT_MAX: usize = 256;
 /// Rate at which one client may cause lookups at the master. Answers from the cache do not count.
@@ -23,7 +24,8 @@ pub(crate) enum Transport {
     Tcp,
 }
 
-/// Queries that may wait for seconds have their own limits, so that they cannot crowd out the queries for known names.
+/// Queries that may wait for seconds have their own limits, so that they cannot crowd out the
+/// queries for known names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Pool {
     Prompt,

@@ -1,8 +1,8 @@
 //! Resolves the names of the cluster network.
 //!
 //! Tasks have a search domain below `mezzo.internal`, so resolvers also ask for names such as
-//! `example.org.shop.mezzo.internal`. Such a query must get a prompt NXDOMAIN even without a master, because musl and Go
-//! can end their search after any other error.
+//! `example.org.shop.mezzo.internal`. Such a query must get a prompt NXDOMAIN even without a
+//! master, because musl and Go can end their search after any other error.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,8 @@ use crate::stable_names::StableNames;
 
 /// Time for which an unknown name waits for the master's table of stable addresses.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(2);
-/// Time after which a name that is unrelated to every stable address counts as missing, if the master is silent.
+/// Time after which a name that is unrelated to every stable address counts as missing, if the
+/// master is silent.
 const UNRELATED_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns the stable address of a name, or else its instances, or `None` if they are unknown.
@@ -28,7 +29,8 @@ pub(crate) async fn resolve(
 ) -> Option<Arc<[Instance]>> {
     let key = Key::Cluster(name.to_owned());
     if !stable_names.covers(name) && !cache.contains(&key) {
-        // A client that resolves a name only once must not get instances just before the stable address arrives.
+        // A client that resolves a name only once must not get instances just before the stable
+        // address arrives.
         timeout(SYNC_TIMEOUT, stable_names.synced()).await.ok();
     }
     if let Some(address) = stable_names.address_of(name) {

@@ -67,7 +67,8 @@ impl Forwarder {
     }
 }
 
-/// Returns `None` if the file names no resolver. That result must not be cached, because a program may be rewriting the file.
+/// Returns `None` if the file names no resolver. That result must not be cached, because a program
+/// may be rewriting the file.
 fn host_resolvers() -> Option<Arc<[SocketAddr]>> {
     let text = std::fs::read("/etc/resolv.conf").unwrap_or_default();
     let mut addresses = Vec::from_iter(

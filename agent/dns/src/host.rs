@@ -1,6 +1,7 @@
 //! The sockets for the host and for tasks on its network.
 //!
-//! `resolv.conf` cannot name a port, so each agent of a machine takes port 53 of another loopback address.
+//! `resolv.conf` cannot name a port, so each agent of a machine takes port 53 of another loopback
+//! address.
 
 use std::io;
 use std::net::{self, IpAddr, Ipv4Addr};

@@ -1,8 +1,9 @@
-//! The agent's DNS server. It answers the names of mesos-dns below `mesos.` and the names of the cluster network, and
-//! forwards all other names.
+//! The agent's DNS server. It answers the names of mesos-dns below `mesos.` and the names of the
+//! cluster network, and forwards all other names.
 //!
-//! The agent creates one [`Dns`], and lets it serve a pair of sockets for the host and for each network of its tasks. It
-//! asks a [`Directory`], the leading master, for one name at a time, except for the names in [`StableNames`].
+//! The agent creates one [`Dns`], and lets it serve a pair of sockets for the host and for each
+//! network of its tasks. It asks a [`Directory`], the leading master, for one name at a time,
+//! except for the names in [`StableNames`].
 //!
 //! | module | contents |
 //! |---|---|

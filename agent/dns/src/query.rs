@@ -9,7 +9,8 @@ use mezzo_types::{CLUSTER_DOMAIN, VIP_DOMAIN, cluster_name_zone, dns_label};
 
 use crate::cache::Key;
 
-/// Maximum number of entries in a section of a query. Resolvers send one question and at most two additional records.
+/// Maximum number of entries in a section of a query. Resolvers send one question and at most two
+/// additional records.
 const SECTION_ENTRIES_MAX: u16 = 16;
 
 /// The top-level domain of mesos-dns.
@@ -43,9 +44,11 @@ pub(crate) struct Selection {
 }
 
 impl Query {
-    /// Parses a packet. Returns `None` if it is malformed or a response; answering those could start a loop.
+    /// Parses a packet. Returns `None` if it is malformed or a response; answering those could
+    /// start a loop.
     pub fn parse(packet: &[u8]) -> Option<Self> {
-        // The parser allocates memory for as many entries as the header announces, however short the packet is.
+        // The parser allocates memory for as many entries as the header announces, however short
+        // the packet is.
         let HeaderCounts { queries, answers, authorities, additionals } =
             Header::from_bytes(packet).ok()?.counts;
         if queries.max(answers).max(authorities).max(additionals) > SECTION_ENTRIES_MAX {
@@ -54,7 +57,8 @@ impl Query {
         let message = Message::from_vec(packet).ok()?;
         let subject = match &message.queries[..] {
             _ if message.metadata.message_type != MessageType::Query => return None,
-            // The host's resolver may trust local clients with updates and zone transfers, so never forward those.
+            // The host's resolver may trust local clients with updates and zone transfers, so never
+            // forward those.
             _ if message.metadata.op_code != OpCode::Query => Subject::Error(ResponseCode::NotImp),
             [question] => match (question.query_class, question.query_type) {
                 (_, RecordType::AXFR | RecordType::IXFR) => Subject::Error(ResponseCode::Refused),
@@ -101,7 +105,8 @@ fn subject_of(name: &Name) -> Subject {
     };
     let name = dns_label(&name.join("."));
     let framework = match *framework {
-        // Each `mezzo run` is a framework with its own zone, so that different principals can own different names.
+        // Each `mezzo run` is a framework with its own zone, so that different principals can own
+        // different names.
         "run" => dns_label(&format!("mezzo run {name}")),
         framework => dns_label(framework),
     };

@@ -25,7 +25,8 @@ use crate::{answer, cluster_names};
 pub(crate) const DATAGRAM_BYTES_MAX: usize = 4096;
 /// Time in which a TCP client must send its next query and read the response.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Pause after a failed `accept`, which would otherwise fail in a busy loop while no file descriptor is free.
+/// Pause after a failed `accept`, which would otherwise fail in a busy loop while no file
+/// descriptor is free.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Time for which a stopping server waits for open queries. Cached names need less.
 const STOP_TIMEOUT: Duration = Duration::from_millis(500);
@@ -42,7 +43,8 @@ pub struct Dns {
 }
 
 impl Dns {
-    /// Creates a server that forwards other names to `resolvers`, or to those in `/etc/resolv.conf` if the list is empty.
+    /// Creates a server that forwards other names to `resolvers`, or to those in `/etc/resolv.conf`
+    /// if the list is empty.
     pub fn new(directory: Arc<dyn Directory>, resolvers: Vec<SocketAddr>) -> Self {
         Self {
             cache: Cache::new(directory),
@@ -63,7 +65,8 @@ impl Dns {
         self.cache.export()
     }
 
-    /// Adds a name from [`export_cache`](Self::export_cache). The server uses it only while no master answers.
+    /// Adds a name from [`export_cache`](Self::export_cache). The server uses it only while no
+    /// master answers.
     pub fn import_name(&self, name: LookupRequest) {
         self.cache.import(name);
     }
@@ -73,20 +76,22 @@ impl Dns {
         self.cache.changed.notified().await;
     }
 
-    /// Answers the UDP queries that were read, and leaves later queries in the sockets for the next server.
+    /// Answers the UDP queries that were read, and leaves later queries in the sockets for the next
+    /// server.
     pub async fn stop(&self) {
         self.is_stopping.send_replace(true);
         timeout(STOP_TIMEOUT, self.is_stopping.closed()).await.ok();
     }
 
-    /// Serves both sockets until the server stops. Sockets on loopback answer only loopback addresses; the caller must
-    /// keep other machines away from all other sockets.
+    /// Serves both sockets until the server stops. Sockets on loopback answer only loopback
+    /// addresses; the caller must keep other machines away from all other sockets.
     pub async fn serve(self, udp: UdpSocket, tcp: TcpListener) {
         let listener = fastrand::u64(..);
         let gateway = udp.local_addr().ok().map(|local| local.ip()).filter(|ip| !ip.is_loopback());
         let admit = |peer: SocketAddr, transport| {
             let address = Some(peer.ip()).filter(|address| !address.is_loopback());
-            // With the sysctl `route_localnet`, which other software may set, neighbours can send packets to loopback.
+            // With the sysctl `route_localnet`, which other software may set, neighbours can send
+            // packets to loopback.
             if gateway.is_none() && address.is_some() {
                 return None;
             }

@@ -21,7 +21,8 @@ use crate::clients::OPEN_PER_CLIENT_MAX;
 use crate::server::{read_message, write_message};
 use crate::{Directory, Dns};
 
-/// Knows `web-prod.f.mesos` and the cluster names that begin with `db` with one instance, and `many.f.mesos` with 200.
+/// Knows `web-prod.f.mesos` and the cluster names that begin with `db` with one instance, and
+/// `many.f.mesos` with 200.
 #[derive(Debug, Default)]
 struct FakeMaster {
     lookups: AtomicUsize,

@@ -62,7 +62,8 @@ impl Kind {
     }
 }
 
-/// Unpacks the archive `file`, whose path in the sandbox is `name`, into the sandbox's top directory.
+/// Unpacks the archive `file`, whose path in the sandbox is `name`, into the sandbox's top
+/// directory.
 pub(crate) fn unpack(
     kind: Kind,
     mut file: File,
@@ -83,7 +84,8 @@ pub(crate) fn unpack(
             unpack_tar(LimitedDecoder::new(content, context), tree, evictor, context)
         }),
     };
-    // Check for cancellation first, because the decoders report a cancelled read as a damaged archive.
+    // Check for cancellation first, because the decoders report a cancelled read as a damaged
+    // archive.
     context.check_cancelled().and(result)
 }
 
@@ -189,8 +191,8 @@ fn unpack_zip(
             };
             return Err(FetchFault::Entry { path: path.display().to_string(), rule });
         }
-        // Start the byte counter at the total size of the earlier entries, because the size limit applies to the whole
-        // archive.
+        // Start the byte counter at the total size of the earlier entries, because the size limit
+        // applies to the whole archive.
         let mut content =
             LimitedDecoder { total_bytes: unpacked_bytes, ..LimitedDecoder::new(entry, context) };
         if is_symlink {
@@ -257,8 +259,8 @@ fn copy(from: &mut impl Read, to: &File, path: &Path) -> Result<(), FetchFault> 
     }
 }
 
-/// A reader that counts decompressed bytes, and fails at the size limit or on cancellation. Headers count too, so the limit
-/// also bounds the time spent on an archive.
+/// A reader that counts decompressed bytes, and fails at the size limit or on cancellation. Headers
+/// count too, so the limit also bounds the time spent on an archive.
 struct LimitedDecoder<R> {
     inner: R,
     total_bytes: u64,

@@ -1,4 +1,5 @@
-//! The fetcher cache. As in Mesos, a cached file is never checked for changes: a new version needs a new URI.
+//! The fetcher cache. As in Mesos, a cached file is never checked for changes: a new version needs
+//! a new URI.
 
 use std::fs::File;
 
@@ -12,8 +13,8 @@ use crate::download::{self, Destination, WEB_MODE};
 use crate::error::FetchFault;
 use crate::source::Source;
 
-/// Copies the content of `uri` from the fetcher cache to `to`. If the cache lacks the URI, first fills the cache with
-/// [`download::download`].
+/// Copies the content of `uri` from the fetcher cache to `to`. If the cache lacks the URI, first
+/// fills the cache with [`download::download`].
 pub(crate) fn download(
     store: &Images,
     uri: &str,
@@ -22,8 +23,8 @@ pub(crate) fn download(
     user: Option<FileAccess<'_>>,
     context: &Context<'_>,
 ) -> Result<u32, FetchFault> {
-    // The key includes the user and the whole tenant, so that one tenant cannot plant an outdated file for another
-    // tenant. The key is hashed because the URI may contain a password.
+    // The key includes the user and the whole tenant, so that one tenant cannot plant an outdated
+    // file for another tenant. The key is hashed because the URI may contain a password.
     let Tenant { principal, role } = context.tenant;
     let key = Sha256::digest(format!("{:?}", (user.map(|user| user.uid), principal, role, uri)));
     let is_cancelled = || context.check_cancelled().is_err();

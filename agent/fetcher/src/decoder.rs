@@ -1,9 +1,10 @@
 //! Opens archives, and limits the memory that unpacking them may use.
 //!
-//! The creator of an archive decides how much memory unpacking needs: 8 MiB with the usual xz and zstd settings, 128
-//! MiB or more with the highest settings, and a few hundred bytes for each zip entry. A framework could thus exhaust
-//! the agent's memory with many small archives. To prevent that, the tasks of one principal may unpack only one
-//! memory-hungry archive at a time. Different principals do not wait for each other.
+//! The creator of an archive decides how much memory unpacking needs: 8 MiB with the usual xz and
+//! zstd settings, 128 MiB or more with the highest settings, and a few hundred bytes for each zip
+//! entry. A framework could thus exhaust the agent's memory with many small archives. To prevent
+//! that, the tasks of one principal may unpack only one memory-hungry archive at a time. Different
+//! principals do not wait for each other.
 
 use std::collections::BTreeSet;
 use std::io::{self, BufRead, BufReader, Read};
@@ -34,7 +35,8 @@ enum Compression {
 }
 
 impl Compression {
-    /// Detects a file's compression from its first bytes, as tar(1) does, because file name extensions are often wrong.
+    /// Detects a file's compression from its first bytes, as tar(1) does, because file name
+    /// extensions are often wrong.
     fn detect(content: &[u8]) -> Compression {
         let magic_numbers: [(&[u8], Compression); 4] = [
             (&[0x1f, 0x8b], Compression::Gzip),
@@ -53,12 +55,13 @@ pub(crate) struct DecoderLimits {
     xz_bytes: u64,
     /// Base-2 logarithm of the maximum size of the zstd window in bytes.
     zstd_window_log: u32,
-    /// Maximum size of a zip archive's list of entries (its central directory). In memory the list takes three times as
-    /// much.
+    /// Maximum size of a zip archive's list of entries (its central directory). In memory the list
+    /// takes three times as much.
     pub(crate) zip_list_bytes: u64,
 }
 
-/// Default limits: enough for levels up to `xz -6` and `zstd -19`, and for about 20,000 zip entries.
+/// Default limits: enough for levels up to `xz -6` and `zstd -19`, and for about 20,000 zip
+/// entries.
 const DEFAULT_LIMITS: DecoderLimits =
     DecoderLimits { xz_bytes: 16 << 20, zstd_window_log: 23, zip_list_bytes: 2 << 20 };
 /// Large limits: enough for every preset of xz and zstd, and for about 150,000 zip entries.
@@ -68,9 +71,10 @@ const LARGE_LIMITS: DecoderLimits =
 /// Opens a tar archive and decompresses it if necessary.
 ///
 /// # Errors
-/// Fails if the archive is damaged or needs too much memory, or if the launch is cancelled while it waits for
-/// permission to use more memory. If the file consists of several compressed streams, only the first is checked here. A
-/// later stream that needs too much memory causes a read error instead.
+/// Fails if the archive is damaged or needs too much memory, or if the launch is cancelled while it
+/// waits for permission to use more memory. If the file consists of several compressed streams,
+/// only the first is checked here. A later stream that needs too much memory causes a read error
+/// instead.
 pub(crate) fn open(input: Input, context: &Context<'_>) -> Result<Box<dyn Read>, FetchFault> {
     let mut input = BufReader::new(input);
     let compression = Compression::detect(input.fill_buf().map_err(FetchFault::BadArchive)?);
@@ -83,9 +87,9 @@ pub(crate) fn open(input: Input, context: &Context<'_>) -> Result<Box<dyn Read>,
     })
 }
 
-/// Opens an archive by calling `open` with the default memory limits ([`DEFAULT_LIMITS`]). If that fails, retries
-/// with the higher limits ([`LARGE_LIMITS`]). The retry waits until the framework's principal has no other archive
-/// open with the higher limits.
+/// Opens an archive by calling `open` with the default memory limits ([`DEFAULT_LIMITS`]). If that
+/// fails, retries with the higher limits ([`LARGE_LIMITS`]). The retry waits until the framework's
+/// principal has no other archive open with the higher limits.
 ///
 /// # Errors
 /// The same as for [`open`].
@@ -116,16 +120,16 @@ fn zstd(input: Input, limits: DecoderLimits) -> io::Result<impl Read + use<>> {
     read_first_block(decoder)
 }
 
-/// Decompresses the first bytes in advance, so that a memory limit that is too low causes an error now instead of
-/// during unpacking.
+/// Decompresses the first bytes in advance, so that a memory limit that is too low causes an error
+/// now instead of during unpacking.
 fn read_first_block<R: Read>(decoder: R) -> io::Result<BufReader<R>> {
     let mut decoder = BufReader::new(decoder);
     decoder.fill_buf()?;
     Ok(decoder)
 }
 
-/// An open archive. If the archive needed the higher memory limits ([`LARGE_LIMITS`]), this value also holds the
-/// [`Permit`] for those limits.
+/// An open archive. If the archive needed the higher memory limits ([`LARGE_LIMITS`]), this value
+/// also holds the [`Permit`] for those limits.
 pub(crate) struct OpenArchive<T> {
     pub(crate) inner: T,
     _permit: Option<Permit>,
@@ -137,8 +141,8 @@ impl<R: Read> Read for OpenArchive<R> {
     }
 }
 
-/// The principals that are currently unpacking a memory-hungry archive. Unauthenticated frameworks share the entry
-/// `None`. Clones share the set.
+/// The principals that are currently unpacking a memory-hungry archive. Unauthenticated frameworks
+/// share the entry `None`. Clones share the set.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LargeArchives(Arc<PermitHolders>);
 
@@ -149,8 +153,8 @@ struct PermitHolders {
 }
 
 impl LargeArchives {
-    /// Waits until the framework's principal has no other archive open with the higher memory limits, then returns the
-    /// permit to use those limits.
+    /// Waits until the framework's principal has no other archive open with the higher memory
+    /// limits, then returns the permit to use those limits.
     fn acquire(&self, context: &Context<'_>) -> Result<Permit, FetchFault> {
         let principal = Principal::non_empty(&context.tenant.principal);
         let mut principals = self.0.principals.lock();
@@ -162,8 +166,8 @@ impl LargeArchives {
     }
 }
 
-/// Permission to unpack one archive with the higher memory limits ([`LARGE_LIMITS`]). Each principal can hold one
-/// permit at a time. Dropping the permit releases it.
+/// Permission to unpack one archive with the higher memory limits ([`LARGE_LIMITS`]). Each
+/// principal can hold one permit at a time. Dropping the permit releases it.
 struct Permit {
     archives: LargeArchives,
     principal: Option<Principal>,
@@ -188,7 +192,8 @@ mod tests {
     use super::*;
     use crate::Limits;
 
-    /// Returns a file with the zstd-compressed `content`. With `is_large`, decoding the file needs 128 MiB.
+    /// Returns a file with the zstd-compressed `content`. With `is_large`, decoding the file needs
+    /// 128 MiB.
     fn zstd_file(content: &[u8], is_large: bool) -> File {
         let file = tempfile::tempfile().expect("a file");
         let mut encoder = zstd::Encoder::new(file, 1).expect("an encoder");

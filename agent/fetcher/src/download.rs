@@ -19,8 +19,8 @@ const CHUNK: usize = 128 * 1024;
 
 /// Mode of downloaded files.
 pub(crate) const WEB_MODE: u32 = 0o644;
-/// The copy of a local file gets the source's mode, masked with `LOCAL_MODES`. `READABLE` is then added, so that the
-/// task's user can always read the copy.
+/// The copy of a local file gets the source's mode, masked with `LOCAL_MODES`. `READABLE` is then
+/// added, so that the task's user can always read the copy.
 const LOCAL_MODES: u32 = 0o755;
 const READABLE: u32 = 0o400;
 
@@ -50,8 +50,8 @@ impl<'a> Destination<'a> {
     }
 }
 
-/// Copies the content of `source` to a new file and verifies its checksum. Local files are read as `user`. Returns
-/// the permission bits that the copy should get.
+/// Copies the content of `source` to a new file and verifies its checksum. Local files are read as
+/// `user`. Returns the permission bits that the copy should get.
 pub(crate) fn download(
     source: &Source,
     to: Destination<'_>,
@@ -90,8 +90,8 @@ pub(crate) fn copy_file(
     copy(from, to, &mut Hasher::None, context, |_, error| FetchFault::ReadSource(error))
 }
 
-/// Copies all remaining bytes of `from` to `to`. On a read error, `fault` builds the error to return from the number of
-/// bytes copied so far and the I/O error.
+/// Copies all remaining bytes of `from` to `to`. On a read error, `fault` builds the error to
+/// return from the number of bytes copied so far and the I/O error.
 fn copy(
     from: &mut impl Read,
     to: Destination<'_>,

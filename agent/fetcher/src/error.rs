@@ -25,8 +25,8 @@ pub enum SharedError {
     Io(#[from] io::Error),
 }
 
-/// The reason why a fetch failed. Each error message includes its underlying cause, because the message is sent to the
-/// framework in a task status update.
+/// The reason why a fetch failed. Each error message includes its underlying cause, because the
+/// message is sent to the framework in a task status update.
 #[derive(Debug, thiserror::Error)]
 pub enum FetchFault {
     #[error("the fetch was cancelled")]

@@ -1,7 +1,8 @@
 //! A reader for archive files that fails once the launch is cancelled.
 //!
-//! Checking for cancellation only when the decoder produces output is not enough: a decoder can read a whole file
-//! without producing any output, for example if the file consists of empty gzip members.
+//! Checking for cancellation only when the decoder produces output is not enough: a decoder can
+//! read a whole file without producing any output, for example if the file consists of empty gzip
+//! members.
 
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};

@@ -13,15 +13,18 @@
 //! | `tree`, `sparse` | the only code that writes: it never writes outside of the sandbox |
 //! | `page_cache` | evicts the written files from the page cache |
 //!
-//! A URI is an absolute path, `file://`, `http://` or `https://`. If the URI ends in `#sha256=HEX` or `#sha512=HEX`,
-//! the content is verified against that checksum. This fragment is never sent to the server.
+//! A URI is an absolute path, `file://`, `http://` or `https://`. If the URI ends in `#sha256=HEX`
+//! or `#sha512=HEX`, the content is verified against that checksum. This fragment is never sent to
+//! the server.
 //!
-//! Archives (`.tar`, `.tar.gz`, `.tgz`, `.tar.bz2`, `.tbz2`, `.tar.xz`, `.txz`, `.tar.zst`, `.gz`, `.zip`) are unpacked
-//! in the sandbox, and the archive file is kept, as in Mesos. A file is not unpacked if its URI has `executable` set or
-//! `extract: false`. The compression of a tar archive is detected from its content.
+//! Archives (`.tar`, `.tar.gz`, `.tgz`, `.tar.bz2`, `.tbz2`, `.tar.xz`, `.txz`, `.tar.zst`, `.gz`,
+//! `.zip`) are unpacked in the sandbox, and the archive file is kept, as in Mesos. A file is not
+//! unpacked if its URI has `executable` set or `extract: false`. The compression of a tar archive
+//! is detected from its content.
 //!
-//! All fetched files belong to the task's user. Local files are opened with that user's permissions, and their copies
-//! keep the permission bits. Files that are hidden from the task are refused.
+//! All fetched files belong to the task's user. Local files are opened with that user's
+//! permissions, and their copies keep the permission bits. Files that are hidden from the task are
+//! refused.
 
 mod archive;
 mod cache;
@@ -77,19 +80,21 @@ pub struct Limits {
     pub entries: u64,
     /// Maximum time that a server may send nothing.
     pub stall_timeout: Duration,
-    /// Minimum speed of a download in bytes per second, on average over each period of `stall_timeout`.
+    /// Minimum speed of a download in bytes per second, on average over each period of
+    /// `stall_timeout`.
     pub minimum_speed: u64,
 }
 
-/// Minimum download speed in bytes per second. Without it, a trickling server could occupy the fetcher forever.
+/// Minimum download speed in bytes per second. Without it, a trickling server could occupy the
+/// fetcher forever.
 const MINIMUM_SPEED: u64 = 1024;
 /// Default of [`Limits::shared_bytes`].
 const SHARED_BYTES_MAX: u64 = 4 << 30;
 
 impl Default for Limits {
     fn default() -> Self {
-        // The defaults are large enough for a JDK or a machine learning model, but small enough to stop a decompression
-        // bomb.
+        // The defaults are large enough for a JDK or a machine learning model, but small enough to
+        // stop a decompression bomb.
         Limits {
             fetched_bytes: 64 << 30,
             unpacked_bytes: 64 << 30,
@@ -108,7 +113,8 @@ pub struct Fetcher {
     hidden: Arc<[PathBuf]>,
     fetches: Fetches,
     large_archives: LargeArchives,
-    /// The image store, which also holds the fetcher cache. With `None`, every task downloads its own files.
+    /// The image store, which also holds the fetcher cache. With `None`, every task downloads its
+    /// own files.
     cache: Option<Images>,
 }
 
@@ -156,8 +162,9 @@ impl Fetcher {
 
     /// Fetches each URI into `sandbox`, in order, and returns the paths relative to the sandbox.
     ///
-    /// `user` (`None`: the agent's user) becomes the owner of the files and must be able to read local sources.
-    /// `tenant` selects the cache and the limits. Cancelling the token `cancel` aborts the call within about 250 ms.
+    /// `user` (`None`: the agent's user) becomes the owner of the files and must be able to read
+    /// local sources. `tenant` selects the cache and the limits. Cancelling the token `cancel`
+    /// aborts the call within about 250 ms.
     ///
     /// # Errors
     /// Returns the error of the first URI that fails. Files fetched earlier stay in the sandbox.

@@ -1,12 +1,14 @@
 //! Opening local files for a task.
 //!
-//! A task must not be able to fetch a file that it could not read itself. So the agent opens the file with the
-//! permissions of the task's user. It also refuses files that are hidden from the task, even if that user may read
-//! them: files on procfs, which show the environments of other tasks, pinned eBPF objects, the directories of
-//! logged-in users in `/run/user`, and the agent's files, including the sandboxes of other tasks.
+//! A task must not be able to fetch a file that it could not read itself. So the agent opens the
+//! file with the permissions of the task's user. It also refuses files that are hidden from the
+//! task, even if that user may read them: files on procfs, which show the environments of other
+//! tasks, pinned eBPF objects, the directories of logged-in users in `/run/user`, and the agent's
+//! files, including the sandboxes of other tasks.
 //!
-//! A task with an image can fetch only world-readable files. Such a task chooses its own user and groups, and all such
-//! tasks map to the same user and group ids on the host. So these ids must not give access to the host's files.
+//! A task with an image can fetch only world-readable files. Such a task chooses its own user and
+//! groups, and all such tasks map to the same user and group ids on the host. So these ids must not
+//! give access to the host's files.
 //!
 //! All checks use the open file, because the path can change at any time.
 
@@ -35,14 +37,15 @@ fn inode_id(metadata: &Metadata) -> InodeId {
     (metadata.dev(), metadata.ino())
 }
 
-/// Opens a regular file as `user` (`None`: as the agent's user), unless it is one of `hidden` or below one of them.
+/// Opens a regular file as `user` (`None`: as the agent's user), unless it is one of `hidden` or
+/// below one of them.
 pub(crate) fn open(
     path: &str,
     user: Option<FileAccess<'_>>,
     hidden: &[PathBuf],
 ) -> Result<File, FetchFault> {
-    // Look up the inodes of the hidden paths before switching to the task's user, who may lack access to them. Skip
-    // paths that do not exist.
+    // Look up the inodes of the hidden paths before switching to the task's user, who may lack
+    // access to them. Skip paths that do not exist.
     let hidden: Vec<InodeId> =
         hidden.iter().flat_map(fs::metadata).map(|metadata| inode_id(&metadata)).collect();
     let open = || {
@@ -68,8 +71,8 @@ pub(crate) fn open(
 }
 
 fn open_regular(path: &str) -> Result<File, FetchFault> {
-    // Open with `O_PATH` until the file's type is known. A normal open would block on a FIFO, and could have side
-    // effects on a device.
+    // Open with `O_PATH` until the file's type is known. A normal open would block on a FIFO, and
+    // could have side effects on a device.
     let how = OpenHow::new()
         .flags(OFlag::O_PATH | OFlag::O_CLOEXEC)
         .resolve(ResolveFlag::RESOLVE_NO_MAGICLINKS);
@@ -88,8 +91,9 @@ fn open_regular(path: &str) -> Result<File, FetchFault> {
     if !path_file.metadata().map_err(FetchFault::OpenSource)?.is_file() {
         return Err(FetchFault::NotAFile);
     }
-    // Reopen the checked file for reading through `/proc/self/fd`, because its path may lead to another file by now.
-    // Without `O_NONBLOCK`, a task could block this call by holding a lease on the file (`F_SETLEASE`).
+    // Reopen the checked file for reading through `/proc/self/fd`, because its path may lead to
+    // another file by now. Without `O_NONBLOCK`, a task could block this call by holding a lease on
+    // the file (`F_SETLEASE`).
     File::options()
         .read(true)
         .custom_flags(nix::libc::O_NONBLOCK | nix::libc::O_NOCTTY)
@@ -97,8 +101,8 @@ fn open_regular(path: &str) -> Result<File, FetchFault> {
         .map_err(FetchFault::OpenSource)
 }
 
-/// Returns whether the file or one of its parent directories is in `hidden`. Runs with the permissions of the task's
-/// user, because root may lack access on a network file system.
+/// Returns whether the file or one of its parent directories is in `hidden`. Runs with the
+/// permissions of the task's user, because root may lack access on a network file system.
 fn is_hidden(file: &File, hidden: &[InodeId]) -> io::Result<bool> {
     if hidden.contains(&inode_id(&file.metadata()?)) {
         return Ok(true);

@@ -1,4 +1,5 @@
-//! Finds a registry login among a task's URIs. The image is pulled before the sandbox exists, so this works in memory.
+//! Finds a registry login among a task's URIs. The image is pulled before the sandbox exists, so
+//! this works in memory.
 
 use std::fs::File;
 use std::io::{Read, Seek};
@@ -17,11 +18,13 @@ use crate::{Context, FetchError, FetchFault, Fetcher, Limits, archive_kind, outp
 
 /// Path in the sandbox at which Mesos' Docker containerizer looks for logins.
 const DOCKER_CONFIG: &str = ".docker/config.json";
-/// Maximum size of an archive with a login, both packed and unpacked. `docker login` writes a few kilobytes.
+/// Maximum size of an archive with a login, both packed and unpacked. `docker login` writes a few
+/// kilobytes.
 const LOGIN_BYTES_MAX: u64 = 1 << 20;
 
 impl Fetcher {
-    /// Returns the content that [`fetch`](Self::fetch) would write to `.docker/config.json`, if that is a regular file.
+    /// Returns the content that [`fetch`](Self::fetch) would write to `.docker/config.json`, if
+    /// that is a regular file.
     ///
     /// # Errors
     /// Fails if no URI has the file, and an archive that may have it is unreadable or too large.
@@ -44,7 +47,8 @@ impl Fetcher {
             match read_config(uri, user, &context) {
                 Ok(Some(config)) => return Ok(Some(config)),
                 Ok(None) => {}
-                // A large archive rarely has the login, so another failure is the better explanation.
+                // A large archive rarely has the login, so another failure is the better
+                // explanation.
                 Err(FetchFault::TooLarge { .. }) if failure.is_some() => {}
                 Err(fault) => {
                     failure = Some(FetchError { uri: source::redacted(&uri.value), fault });

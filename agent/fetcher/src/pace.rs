@@ -6,8 +6,8 @@ use crate::error::FetchFault;
 
 /// Checks the speed of a connection over consecutive periods.
 ///
-/// Only time spent waiting for the server counts, so a slow disk is not blamed on the server. Timing starts with the
-/// first bytes of the response, so the server may take time to prepare it.
+/// Only time spent waiting for the server counts, so a slow disk is not blamed on the server.
+/// Timing starts with the first bytes of the response, so the server may take time to prepare it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SpeedCheck {
     period: Duration,
@@ -27,7 +27,8 @@ impl SpeedCheck {
         (self.waited, self.received) = (Duration::ZERO, 0);
     }
 
-    /// Records that `bytes` arrived after a wait of `waited`. Fails if the download is below the minimum speed.
+    /// Records that `bytes` arrived after a wait of `waited`. Fails if the download is below the
+    /// minimum speed.
     pub(crate) fn record(&mut self, waited: Duration, bytes: u64) -> Result<(), FetchFault> {
         if self.received > 0 {
             self.waited += waited;

@@ -1,8 +1,8 @@
 //! Evicts fetched files from the page cache.
 //!
-//! The kernel charges a cached page to the cgroup that first reads or writes it. A task could pin the pages that the
-//! agent wrote, with mlock(2) or splice(2), and so hold memory beyond its limit. After the eviction, the task reads the
-//! files from disk and is charged for their pages.
+//! The kernel charges a cached page to the cgroup that first reads or writes it. A task could pin
+//! the pages that the agent wrote, with mlock(2) or splice(2), and so hold memory beyond its limit.
+//! After the eviction, the task reads the files from disk and is charged for their pages.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -16,18 +16,20 @@ use tokio_util::sync::CancellationToken;
 
 use crate::error::FetchFault;
 
-/// Total size of the files of one fetch that may stay cached, so that a task with small files does not wait for the
-/// disk. The value is small compared with the lowest memory limit of a task, 32 MB.
+/// Total size of the files of one fetch that may stay cached, so that a task with small files does
+/// not wait for the disk. The value is small compared with the lowest memory limit of a task,
+/// 32 MB.
 pub(crate) const CACHED_BYTES_MAX: u64 = 4 << 20;
 
 /// Maximum number of files whose writeback runs at the same time. Each file holds a descriptor.
 pub(crate) const PENDING_MAX: usize = 32;
 
-/// Number of bytes that are written back between two checks for cancellation. A hard disk needs about 100 ms for them.
+/// Number of bytes that are written back between two checks for cancellation. A hard disk needs
+/// about 100 ms for them.
 const STEP_BYTES: u64 = 16 << 20;
 
-/// Evicts the files of one fetch. The kernel evicts only clean pages, so each file waits in a queue for its writeback
-/// while the fetcher writes the next files.
+/// Evicts the files of one fetch. The kernel evicts only clean pages, so each file waits in a queue
+/// for its writeback while the fetcher writes the next files.
 pub(crate) struct Evictor<'a> {
     cancel: &'a CancellationToken,
     cached_bytes: u64,
@@ -45,7 +47,8 @@ impl<'a> Evictor<'a> {
         Evictor { cancel, cached_bytes: 0, pending: VecDeque::new() }
     }
 
-    /// Schedules the eviction of a file that the fetcher no longer reads or writes. `path` names the file in errors.
+    /// Schedules the eviction of a file that the fetcher no longer reads or writes. `path` names
+    /// the file in errors.
     pub(crate) fn add(&mut self, file: File, path: &Path) -> Result<(), FetchFault> {
         let metadata = file.metadata().map_err(|error| write_fault(path, error))?;
         let length = metadata.len();

@@ -1,4 +1,5 @@
-//! Fetches `shared_uris` into a directory of the cache. The files belong to the agent's user, and only the agent writes them.
+//! Fetches `shared_uris` into a directory of the cache. The files belong to the agent's user, and
+//! only the agent writes them.
 
 use std::fs::{self, File, Metadata, Permissions};
 use std::io;
@@ -30,7 +31,8 @@ pub struct SharedRequest<'a> {
 }
 
 impl SharedRequest<'_> {
-    /// The key includes the tenant, who could plant outdated files, and the user, who may read private local files.
+    /// The key includes the tenant, who could plant outdated files, and the user, who may read
+    /// private local files.
     fn key(&self) -> String {
         let FileAccess { uid, gid, groups } = self.user;
         let Tenant { principal, role } = self.tenant;
@@ -41,11 +43,12 @@ impl SharedRequest<'_> {
 }
 
 impl Fetcher {
-    /// Returns the directory of `store` that has the requested files, and fetches them if it does not exist.
-    /// `report` receives the number of fetched URIs.
+    /// Returns the directory of `store` that has the requested files, and fetches them if it does
+    /// not exist. `report` receives the number of fetched URIs.
     ///
     /// # Errors
-    /// A URI fails, the files exceed [`Limits::shared_bytes`](crate::Limits::shared_bytes), or the store fails.
+    /// A URI fails, the files exceed [`Limits::shared_bytes`](crate::Limits::shared_bytes), or the
+    /// store fails.
     pub fn fetch_shared(
         &self,
         store: &Images,
@@ -104,7 +107,8 @@ impl Fetcher {
     }
 }
 
-/// Lets all users read an entry and only its owner write it, whatever the archive says, and syncs the entry.
+/// Lets all users read an entry and only its owner write it, whatever the archive says, and syncs
+/// the entry.
 fn seal(path: &Path, metadata: &Metadata) -> io::Result<()> {
     if metadata.is_symlink() {
         return Ok(());

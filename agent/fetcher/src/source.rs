@@ -25,8 +25,9 @@ pub(crate) enum Checksum {
     Sha512(String),
 }
 
-/// A URI fragment (the part after `#`) with one of these prefixes is meant as a checksum. If it is malformed or its
-/// algorithm is unsupported, the URI is rejected instead of being fetched unverified.
+/// A URI fragment (the part after `#`) with one of these prefixes is meant as a checksum. If it is
+/// malformed or its algorithm is unsupported, the URI is rejected instead of being fetched
+/// unverified.
 const CHECKSUM_PREFIXES: [&str; 2] = ["sha", "md5"];
 
 impl Source {
@@ -112,8 +113,8 @@ impl Checksum {
 /// Number of characters of a URI that a message shows.
 const SHOWN_CHARS_MAX: usize = 300;
 
-/// Returns a shortened URI that is safe for messages and logs. Omits the user name, the password and the query string,
-/// because the query of a signed URL is a credential.
+/// Returns a shortened URI that is safe for messages and logs. Omits the user name, the password
+/// and the query string, because the query of a signed URL is a credential.
 pub(crate) fn redacted(uri: &str) -> String {
     let text = match uri.split_once("://") {
         None => uri.to_owned(),

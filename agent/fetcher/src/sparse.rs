@@ -4,7 +4,8 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 
-/// Writes a new file sequentially. Chunks of zeros become holes, so a sparse source cannot fill the disk.
+/// Writes a new file sequentially. Chunks of zeros become holes, so a sparse source cannot fill the
+/// disk.
 pub(crate) struct SparseWriter<'a> {
     file: &'a File,
     length: u64,

@@ -22,7 +22,8 @@ use super::*;
 /// A test server's handler for a request path.
 type PathHandler = dyn Fn(&str, &mut TcpStream) + Send + Sync;
 
-/// Starts an HTTP server on the loopback interface that answers one request per connection until the test ends.
+/// Starts an HTTP server on the loopback interface that answers one request per connection until
+/// the test ends.
 fn serve(handler: impl Fn(&str, &mut TcpStream) + Send + Sync + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
@@ -122,7 +123,8 @@ impl Fixture {
 fn write_errors_name_the_destination() {
     let fixture = Fixture::new();
     let source = fixture.source("source", b"content");
-    // Open the destination with `O_PATH`, so that every attempt to write to it or change its mode fails.
+    // Open the destination with `O_PATH`, so that every attempt to write to it or change its mode
+    // fails.
     let file = File::options().read(true).custom_flags(nix::libc::O_PATH).open(&source).unwrap();
     let path = Path::new("bin/tool");
     let context = Context {
@@ -288,7 +290,8 @@ fn fetches_over_http_and_follows_redirects() {
     assert!(!error.contains("secret"), "{error}");
 }
 
-/// Starts a server that answers one request. Returns its URL, and a thread that returns the request.
+/// Starts a server that answers one request. Returns its URL, and a thread that returns the
+/// request.
 fn listen_once() -> (String, thread::JoinHandle<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
@@ -312,8 +315,8 @@ fn sends_decoded_user_names_and_passwords() {
     assert!(request.contains(&"authorization: Basic dXNlcjpwQHNzOg==".to_lowercase()), "{request}");
 }
 
-/// Environment variable that tells a child process of the test which URL to fetch. The fetch runs in a child process,
-/// because setting `http_proxy` in this process would affect other tests.
+/// Environment variable that tells a child process of the test which URL to fetch. The fetch runs
+/// in a child process, because setting `http_proxy` in this process would affect other tests.
 const FETCH: &str = "MEZZO_TEST_FETCH";
 
 #[test]
@@ -431,7 +434,8 @@ fn files_belong_to_the_task_and_are_read_with_its_permissions() {
     fs::read(&private).unwrap();
 }
 
-/// Regression test: a task with an image chose the user that owned a private file, and fetched the file.
+/// Regression test: a task with an image chose the user that owned a private file, and fetched the
+/// file.
 #[test]
 fn task_with_image_fetches_only_world_readable_files() {
     let fixture = Fixture::new();
@@ -452,7 +456,8 @@ fn task_with_image_fetches_only_world_readable_files() {
 
 const TASK_USER: FileAccess<'_> = FileAccess { uid: 12_345, gid: 12_346, groups: &[] };
 
-/// Regression test: a task fetched the environment and the secrets of another task of the same user.
+/// Regression test: a task fetched the environment and the secrets of another task of the same
+/// user.
 #[test]
 fn refuses_files_on_procfs_and_links_of_procfs() {
     let fixture = Fixture::new();
@@ -508,8 +513,8 @@ fn refuses_files_on_procfs_and_links_of_procfs() {
     victim.wait().unwrap();
     for (path, outcome) in outcomes {
         let fault = outcome.expect_err(path).fault;
-        // `NotReadable` is acceptable for root: without `CAP_SYS_PTRACE`, root cannot follow links such as
-        // `/proc/PID/root` of another user's process.
+        // `NotReadable` is acceptable for root: without `CAP_SYS_PTRACE`, root cannot follow links
+        // such as `/proc/PID/root` of another user's process.
         let expected = matches!(
             fault,
             FetchFault::Procfs | FetchFault::Links | FetchFault::NotReadable { uid: 0 }
@@ -518,7 +523,8 @@ fn refuses_files_on_procfs_and_links_of_procfs() {
     }
 }
 
-/// Regression test: a task fetched the output and the secrets of other tasks, and a root task fetched the agent's keys.
+/// Regression test: a task fetched the output and the secrets of other tasks, and a root task
+/// fetched the agent's keys.
 #[test]
 fn refuses_files_of_the_agent_by_every_path() {
     let directory = TempDir::new().unwrap();
@@ -594,8 +600,8 @@ fn refuses_paths_in_any_bpffs() {
     assert!(matches!(fault, FetchFault::Hidden), "{fault}");
 }
 
-/// The fetcher must not open special files: opening a FIFO blocks until it has a writer, and opening a device can have
-/// side effects.
+/// The fetcher must not open special files: opening a FIFO blocks until it has a writer, and
+/// opening a device can have side effects.
 #[test]
 fn rejects_special_files_without_opening_them() {
     let fixture = Fixture::new();

@@ -1,7 +1,7 @@
 //! Creates files in the sandbox without ever writing outside of it.
 //!
-//! The kernel resolves every path with `RESOLVE_BENEATH`. So nothing outside the sandbox is opened, created or changed,
-//! even if an archive has just created symbolic links that point there.
+//! The kernel resolves every path with `RESOLVE_BENEATH`. So nothing outside the sandbox is opened,
+//! created or changed, even if an archive has just created symbolic links that point there.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -37,14 +37,14 @@ impl Tree {
         Ok(Tree { root, owner, follows_links: true })
     }
 
-    /// Opens a directory of the cache. Paths through symbolic links are refused there, because they could nest
-    /// directories more deeply than the cache can delete.
+    /// Opens a directory of the cache. Paths through symbolic links are refused there, because they
+    /// could nest directories more deeply than the cache can delete.
     pub(crate) fn open_shared(path: &Path) -> Result<Tree, FetchFault> {
         Ok(Tree { follows_links: false, ..Tree::open(path, None)? })
     }
 
-    /// Creates an empty file for reading and writing, replacing any file or link of that name. Creates missing parent
-    /// directories.
+    /// Creates an empty file for reading and writing, replacing any file or link of that name.
+    /// Creates missing parent directories.
     pub(crate) fn create_file(&self, path: &Path) -> Result<File, FetchFault> {
         let (parent, name) = self.parent(path)?;
         remove(&parent, name, path)?;
@@ -54,7 +54,8 @@ impl Tree {
         Ok(File::from(file))
     }
 
-    /// Sets the owner, permissions and modification time of a written file. `path` names the file in errors.
+    /// Sets the owner, permissions and modification time of a written file. `path` names the file
+    /// in errors.
     pub(crate) fn finish_file(
         &self,
         file: &File,
@@ -79,12 +80,12 @@ impl Tree {
         Ok(())
     }
 
-    /// Creates a directory, or sets the permissions of an existing directory. The owner always gets full access, so
-    /// that the rest of the archive can be unpacked.
+    /// Creates a directory, or sets the permissions of an existing directory. The owner always gets
+    /// full access, so that the rest of the archive can be unpacked.
     pub(crate) fn make_directory(&self, path: &Path, mode: u32) -> Result<(), FetchFault> {
         if path.as_os_str().is_empty() {
-            // An empty path means the sandbox directory itself. Skip it, because an archive must not change that
-            // directory's permissions.
+            // An empty path means the sandbox directory itself. Skip it, because an archive must
+            // not change that directory's permissions.
             return Ok(());
         }
         let (parent, name) = self.parent(path)?;
@@ -107,7 +108,8 @@ impl Tree {
             .map_err(|errno| fault("set the permissions of", path, errno))
     }
 
-    /// Creates a symbolic link. It may point anywhere, because the task follows it with its own permissions.
+    /// Creates a symbolic link. It may point anywhere, because the task follows it with its own
+    /// permissions.
     pub(crate) fn make_symlink(&self, path: &Path, target: &[u8]) -> Result<(), FetchFault> {
         let (parent, name) = self.parent(path)?;
         remove(&parent, name, path)?;
@@ -141,9 +143,9 @@ impl Tree {
             Err(Errno::ENOENT) => {}
             Err(errno) => return Err(fault("open", path, errno)),
         }
-        // Part of the path does not exist, so walk it and create each missing directory. Open each prefix from the
-        // sandbox's root, not from its parent, so that `RESOLVE_BENEATH` allows symbolic links to other parts of the
-        // sandbox.
+        // Part of the path does not exist, so walk it and create each missing directory. Open each
+        // prefix from the sandbox's root, not from its parent, so that `RESOLVE_BENEATH` allows
+        // symbolic links to other parts of the sandbox.
         let mut prefix = PathBuf::new();
         let mut current = self
             .open_directory(&self.root, Path::new("."))
@@ -215,7 +217,8 @@ fn fault(step: &'static str, path: &Path, errno: Errno) -> FetchFault {
     }
 }
 
-/// Checks that a path is relative and has no `..`, and removes `.` components; `.` itself becomes empty.
+/// Checks that a path is relative and has no `..`, and removes `.` components; `.` itself becomes
+/// empty.
 pub(crate) fn confined_path(path: &[u8]) -> Result<PathBuf, PathFault> {
     if path.is_empty() {
         return Err(PathFault::Empty);

@@ -1,7 +1,8 @@
 //! HTTP and HTTPS downloads.
 //!
-//! As with curl, the agent's environment variables `http_proxy`, `https_proxy`, `all_proxy` and `no_proxy` select the
-//! proxy. A user name and a password in the URL are sent as Basic authentication.
+//! As with curl, the agent's environment variables `http_proxy`, `https_proxy`, `all_proxy` and
+//! `no_proxy` select the proxy. A user name and a password in the URL are sent as Basic
+//! authentication.
 
 use std::error::Error;
 use std::io::{self, Read};
@@ -115,10 +116,11 @@ fn client() -> Result<&'static Client, FetchFault> {
             .tls_backend_preconfigured(tls)
             .dns_resolver(NameResolver)
             .redirect(Policy::limited(REDIRECTS_MAX as usize))
-            // Send no `Referer` header: it would reveal the original URL, which may contain a token, to the target
-            // of a redirect.
+            // Send no `Referer` header: it would reveal the original URL, which may contain a
+            // token, to the target of a redirect.
             .referer(false)
-            // Do not pool connections: each fetch has its own runtime, and a connection cannot outlive its runtime.
+            // Do not pool connections: each fetch has its own runtime, and a connection cannot
+            // outlive its runtime.
             .pool_max_idle_per_host(0)
             .user_agent(concat!("mezzo-agent/", env!("CARGO_PKG_VERSION")))
             .build()
@@ -138,7 +140,8 @@ async fn with_stall_timeout<T>(
     loop {
         let remaining = deadline.saturating_duration_since(Instant::now());
         tokio::select! {
-            // Cancel-safe: `work` is pinned outside the loop, so it keeps its progress if the `sleep` finishes first.
+            // Cancel-safe: `work` is pinned outside the loop, so it keeps its progress if the
+            // `sleep` finishes first.
             result = &mut work => return result,
             () = sleep(remaining.min(CANCEL_POLL_INTERVAL)) => context.check_cancelled()?,
         }
@@ -148,12 +151,14 @@ async fn with_stall_timeout<T>(
     }
 }
 
-/// Converts an error of the HTTP client to a `FetchFault`, whose message is meant for the task's owner.
+/// Converts an error of the HTTP client to a `FetchFault`, whose message is meant for the task's
+/// owner.
 fn request_fault(error: reqwest::Error) -> FetchFault {
     if error.is_redirect() {
         return FetchFault::Redirects { limit: REDIRECTS_MAX };
     }
-    // Report the innermost cause. The outer errors only say that a request failed, and repeat the URL.
+    // Report the innermost cause. The outer errors only say that a request failed, and repeat the
+    // URL.
     let mut cause: &dyn Error = &error;
     while let Some(source) = cause.source() {
         if source.to_string() == "dns error" {
@@ -177,8 +182,8 @@ mod tests {
         [[22, 3, 3, 0, length + 4, kind, 0, 0, length].as_slice(), body].concat()
     }
 
-    /// The fake server needs no private key, because a TLS 1.2 client verifies the certificate chain before it checks
-    /// the server's signature.
+    /// The fake server needs no private key, because a TLS 1.2 client verifies the certificate
+    /// chain before it checks the server's signature.
     #[tokio::test]
     async fn rejects_server_with_too_many_certificates() {
         let hello = [[3, 3].as_slice(), &[1; 32], &[0, 0xc0, 0x2b, 0, 0, 4, 0, 23, 0, 0]].concat();

@@ -1,7 +1,8 @@
 //! Limits the size of a ZIP archive's list of entries (its central directory).
 //!
-//! The whole list is in memory while an archive is unpacked, some 300 bytes for each entry, and several tasks may fetch
-//! at a time. So only a list of limited size is read. The same limit bounds the work of searching for the list.
+//! The whole list is in memory while an archive is unpacked, some 300 bytes for each entry, and
+//! several tasks may fetch at a time. So only a list of limited size is read. The same limit bounds
+//! the work of searching for the list.
 
 use std::cell::Cell;
 use std::io::{self, Read, Seek, SeekFrom};
@@ -10,8 +11,9 @@ use std::rc::Rc;
 use zip::ZipArchive;
 use zip::result::ZipError;
 
-/// Layout of the record that ends a ZIP64 archive's list of entries: the record's signature, the offset of the field
-/// with the record's size, and the offset of the field with the number of entries. Both fields are eight bytes long.
+/// Layout of the record that ends a ZIP64 archive's list of entries: the record's signature, the
+/// offset of the field with the record's size, and the offset of the field with the number of
+/// entries. Both fields are eight bytes long.
 const END_SIGNATURE: &[u8] = b"PK\x06\x06";
 const END_SIZE_OFFSET: usize = 4;
 const END_ENTRIES_OFFSET: usize = 32;
@@ -19,9 +21,9 @@ const END_ENTRIES_OFFSET: usize = 32;
 /// Minimum size in bytes of an entry in the list.
 const ENTRY_BYTES_MIN: u64 = 46;
 
-/// Number of bytes that each seek counts towards the read limit. The zip crate seeks to every signature that it finds
-/// while it searches for the list, and a file can hold a signature every four bytes. An ordinary archive needs only a
-/// few seeks.
+/// Number of bytes that each seek counts towards the read limit. The zip crate seeks to every
+/// signature that it finds while it searches for the list, and a file can hold a signature every
+/// four bytes. An ordinary archive needs only a few seeks.
 const SEEK_BYTES: u64 = 512;
 
 /// Opens an archive whose list of entries takes at most `bytes_max` bytes.
@@ -43,8 +45,8 @@ pub(crate) fn open<R: Read + Seek>(
 pub(crate) struct LimitedReader<R> {
     input: R,
     bytes_max: u64,
-    /// Number of bytes that may still be read. `None` means no limit, and is set once the archive's list of entries has
-    /// been read.
+    /// Number of bytes that may still be read. `None` means no limit, and is set once the archive's
+    /// list of entries has been read.
     bytes_left: Rc<Cell<Option<u64>>>,
 }
 
@@ -74,9 +76,9 @@ impl<R: Read> Read for LimitedReader<R> {
 }
 
 impl<R: Read + Seek> Seek for LimitedReader<R> {
-    /// Makes the next read fail if the new position holds a ZIP64 end record that announces a list of more than
-    /// `bytes_max` bytes. The zip crate seeks to that record, and allocates memory for the announced sizes before it
-    /// reads any entry.
+    /// Makes the next read fail if the new position holds a ZIP64 end record that announces a list
+    /// of more than `bytes_max` bytes. The zip crate seeks to that record, and allocates memory for
+    /// the announced sizes before it reads any entry.
     fn seek(&mut self, position: SeekFrom) -> io::Result<u64> {
         self.charge(SEEK_BYTES)?;
         let offset = self.input.seek(position)?;
@@ -92,8 +94,8 @@ impl<R: Read + Seek> Seek for LimitedReader<R> {
     }
 }
 
-/// Returns a lower bound for the size in bytes of the archive's list of entries, computed from the counts in a ZIP64
-/// end record. Returns 0 if `record` is not a ZIP64 end record.
+/// Returns a lower bound for the size in bytes of the archive's list of entries, computed from the
+/// counts in a ZIP64 end record. Returns 0 if `record` is not a ZIP64 end record.
 fn announced_bytes(record: &[u8]) -> u64 {
     if !record.starts_with(END_SIGNATURE) {
         return 0;
@@ -109,7 +111,8 @@ mod tests {
 
     use super::*;
 
-    /// Regression test: five archives with two million entries each took 1.6 GB of the agent's memory.
+    /// Regression test: five archives with two million entries each took 1.6 GB of the agent's
+    /// memory.
     #[test]
     fn refuses_an_archive_with_a_long_list() {
         let archive = |names: usize| {
@@ -130,7 +133,8 @@ mod tests {
         assert!(error.to_string().contains("more than 16 MiB"), "{error}");
     }
 
-    /// Regression test: searching a file full of zip signatures took three seconds of CPU time per megabyte.
+    /// Regression test: searching a file full of zip signatures took three seconds of CPU time per
+    /// megabyte.
     #[test]
     fn stops_searching_a_file_full_of_signatures() {
         // An end record that announces one entry in a list of zero bytes at offset 0.
@@ -141,8 +145,8 @@ mod tests {
         assert!(file.position() < 20_000, "searched up to {}", file.position());
     }
 
-    /// Regression test: a sparse file of 64 GiB that announced a billion entries could take 2 GiB of the agent's
-    /// memory.
+    /// Regression test: a sparse file of 64 GiB that announced a billion entries could take 2 GiB
+    /// of the agent's memory.
     #[test]
     fn refuses_an_archive_that_announces_a_long_list() {
         let entries = 50_000_u64;

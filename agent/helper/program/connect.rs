@@ -21,8 +21,8 @@ pub(crate) fn forward(port: u16, stdout: impl Write) -> io::Result<()> {
     copy(server, stdout)
 }
 
-/// Replaces `io::copy`, which uses splice(2). That call locks the pipe while it waits for the socket, and would thus
-/// block the process at the pipe's other end.
+/// Replaces `io::copy`, which uses splice(2). That call locks the pipe while it waits for the
+/// socket, and would thus block the process at the pipe's other end.
 fn copy(mut from: impl Read, mut to: impl Write) -> io::Result<()> {
     let mut buffer = vec![0; BUFFER_BYTES];
     while let length @ 1.. = from.read(&mut buffer)? {

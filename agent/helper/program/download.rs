@@ -9,10 +9,12 @@ use crate::failed;
 use crate::fingerprint::Fingerprint;
 use crate::header::{BLOCK_BYTES, DIRECTORY, FILE, Header, SYMLINK};
 
-/// Files up to this size are read before their header is written, because /proc and /sys report wrong sizes.
+/// Files up to this size are read before their header is written, because /proc and /sys report
+/// wrong sizes.
 const READ_AHEAD_BYTES: u64 = 1 << 20;
 
-/// Writes an archive whose top-level entry is named `data`. Follows a symbolic link only at `path` itself.
+/// Writes an archive whose top-level entry is named `data`. Follows a symbolic link only at `path`
+/// itself.
 pub(crate) fn pack(path: &Path, archive: &mut impl Write) -> io::Result<()> {
     let metadata = fs::metadata(path).map_err(failed("read", path.display()))?;
     let skipped = append_tree(path, &metadata, Path::new("data"), archive)?;
@@ -26,7 +28,8 @@ pub(crate) fn pack(path: &Path, archive: &mut impl Write) -> io::Result<()> {
     archive.flush()
 }
 
-/// Returns the number of skipped files. The kernel's limit on the length of a path bounds the recursion.
+/// Returns the number of skipped files. The kernel's limit on the length of a path bounds the
+/// recursion.
 fn append_tree(
     path: &Path,
     metadata: &Metadata,

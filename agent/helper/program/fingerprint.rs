@@ -1,5 +1,5 @@
-//! Detects that a file was truncated or overwritten while it was copied. A file that has only grown, such as a log, still
-//! gives a valid copy of its earlier state.
+//! Detects that a file was truncated or overwritten while it was copied. A file that has only
+//! grown, such as a log, still gives a valid copy of its earlier state.
 
 use std::fs::File;
 use std::hash::{DefaultHasher, Hasher};
@@ -23,7 +23,8 @@ impl Fingerprint {
         Ok(Fingerprint { version, hasher: DefaultHasher::new(), bytes: 0 })
     }
 
-    /// Returns whether the file still begins with the copied bytes. Reads them again if the file was modified.
+    /// Returns whether the file still begins with the copied bytes. Reads them again if the file
+    /// was modified.
     pub fn matches(&self, mut file: &File) -> io::Result<bool> {
         let mut current = Fingerprint::new(file)?;
         if current.version == self.version {

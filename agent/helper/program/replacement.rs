@@ -12,8 +12,8 @@ use std::path::{Path, PathBuf};
 /// The suffix is fixed, so that the next upload removes the file that a killed upload has left.
 const SUFFIX: &str = ".mezzo-partial";
 
-/// Creates the file `path` with `mode`, or replaces its content. An existing file keeps its owner, mode and links; it is
-/// written in place if a rename could not keep them.
+/// Creates the file `path` with `mode`, or replaces its content. An existing file keeps its owner,
+/// mode and links; it is written in place if a rename could not keep them.
 pub(crate) fn write(
     path: &Path,
     mode: u32,
@@ -52,9 +52,11 @@ pub(crate) fn write(
     }
 }
 
-/// Returns whether the directory, the name or the owner rules out a partial file. A full disk is no such case.
+/// Returns whether the directory, the name or the owner rules out a partial file. A full disk is no
+/// such case.
 fn is_refusal(error: &io::Error) -> bool {
-    // /proc answers a new name with `NotFound`, and a user namespace answers an unmapped owner with `InvalidInput`.
+    // /proc answers a new name with `NotFound`, and a user namespace answers an unmapped owner with
+    // `InvalidInput`.
     matches!(
         error.kind(),
         PermissionDenied

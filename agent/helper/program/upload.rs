@@ -1,5 +1,5 @@
-//! Unpacks a file or directory. The paths in the archive need no checks, because the sender may run any command with the
-//! same permissions.
+//! Unpacks a file or directory. The paths in the archive need no checks, because the sender may run
+//! any command with the same permissions.
 
 use std::fs::{self, DirBuilder};
 use std::io::{self, Read};
@@ -9,7 +9,8 @@ use std::path::Path;
 use crate::header::{BLOCK_BYTES, DIRECTORY, FILE, Header, SYMLINK};
 use crate::{failed, replacement};
 
-/// Works like `cp -r`: creates the top-level entry in `destination` if that is a directory, and else as `destination`.
+/// Works like `cp -r`: creates the top-level entry in `destination` if that is a directory, and
+/// else as `destination`.
 pub(crate) fn unpack(archive: &mut impl Read, destination: &Path) -> io::Result<()> {
     let mut skipped_components = usize::from(!destination.is_dir());
     while let Some(header) = Header::read(archive).map_err(failed("read", "the archive"))? {

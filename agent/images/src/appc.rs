@@ -1,8 +1,8 @@
 //! App Container images (ACIs), without signatures and dependencies.
 //!
-//! An ACI is a single tar archive with a file `manifest` and a directory `rootfs`, and is stored as one layer. Its
-//! digest is not known in advance. So this module reads the archive once to identify it, and the pull's pipeline reads
-//! it again to unpack it.
+//! An ACI is a single tar archive with a file `manifest` and a directory `rootfs`, and is stored as
+//! one layer. Its digest is not known in advance. So this module reads the archive once to identify
+//! it, and the pull's pipeline reads it again to unpack it.
 
 mod discovery;
 mod manifest;
@@ -77,7 +77,8 @@ impl AppcImage {
         }
         let manifest = manifest.ok_or(ManifestError::Invalid("it has no file named 'manifest'"))?;
         let config = blocking(move || manifest::parse(&manifest)).await?;
-        // As an OCI layer, the same archive unpacks to different files, so it must not get the same ChainID.
+        // As an OCI layer, the same archive unpacks to different files, so it must not get the same
+        // ChainID.
         let ids = LayerIds { diff_id, chain_id: Digest::of(format!("aci {diff_id}")) };
         Ok(AppcImage { archive, ids, config })
     }

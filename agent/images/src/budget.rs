@@ -1,7 +1,9 @@
-//! Limits the memory that each tenant's images take. A tenant is identified by `PullRequest::owner`.
+//! Limits the memory that each tenant's images take. A tenant is identified by
+//! `PullRequest::owner`.
 //!
-//! An image's configuration, `/etc/passwd` and `/etc/group` stay in memory, up to 768 KiB in total. Garbage collection
-//! cannot remove an image that is in use, so without a limit the tasks of one tenant could fill the agent's memory.
+//! An image's configuration, `/etc/passwd` and `/etc/group` stay in memory, up to 768 KiB in total.
+//! Garbage collection cannot remove an image that is in use, so without a limit the tasks of one
+//! tenant could fill the agent's memory.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,7 +14,8 @@ use crate::sync::WeakMap;
 
 /// Maximum memory of all images that one tenant uses. A typical image takes a few KiB.
 const OWNER_BYTES_MAX: usize = 32 << 20;
-/// Maximum memory of the images that one top-level role of a tenant uses. The rest is left for the other roles.
+/// Maximum memory of the images that one top-level role of a tenant uses. The rest is left for the
+/// other roles.
 const ROLE_BYTES_MAX: usize = 24 << 20;
 
 #[derive(Default)]
@@ -25,19 +28,22 @@ pub(crate) struct Budgets {
 #[derive(Default)]
 struct Budget {
     bytes: AtomicUsize,
-    /// The memory reserved for each image that the tenant uses. An image counts once, however many tasks use it.
+    /// The memory reserved for each image that the tenant uses. An image counts once, however many
+    /// tasks use it.
     charges: WeakMap<ImageKey, Charge>,
 }
 
-/// A reservation of one image's memory in a tenant's budget. Dropping this value releases the reservation.
+/// A reservation of one image's memory in a tenant's budget. Dropping this value releases the
+/// reservation.
 pub(crate) struct Charge {
     budget: Arc<Budget>,
     bytes: usize,
 }
 
 impl Budgets {
-    /// Counts the memory of `image` against the budgets of `owner` and of its top-level role `role`, until the returned
-    /// image and its clones are dropped. Fails if a budget would be exceeded.
+    /// Counts the memory of `image` against the budgets of `owner` and of its top-level role
+    /// `role`, until the returned image and its clones are dropped. Fails if a budget would be
+    /// exceeded.
     pub(crate) fn charge(&self, owner: &str, role: &str, image: Image) -> Result<Image, PullError> {
         let charges = self.reserve(owner, role, &image.content.key, image.content.memory_bytes)?;
         Ok(Image { _charge: Some(charges), ..image })

@@ -9,23 +9,26 @@ use std::time::Duration;
 pub struct ImagesConfig {
     /// Directory of the store. Its file system must be usable as a lower layer of an overlay.
     pub directory: PathBuf,
-    /// Source of images whose name has no host: a host, a URL, or an absolute directory with saved archives named
-    /// `NAME:TAG.tar` or `NAME.tar`.
+    /// Source of images whose name has no host: a host, a URL, or an absolute directory with saved
+    /// archives named `NAME:TAG.tar` or `NAME.tar`.
     pub default_registry: String,
-    /// Docker configuration file with `auths`, `credHelpers` and `credsStore`. The file is read again for every
-    /// login to a registry.
+    /// Docker configuration file with `auths`, `credHelpers` and `credsStore`. The file is read
+    /// again for every login to a registry.
     pub docker_config: Option<PathBuf>,
-    /// Directory with one `HOST/hosts.toml` per registry, or `_default/hosts.toml`, as in containerd.
+    /// Directory with one `HOST/hosts.toml` per registry, or `_default/hosts.toml`, as in
+    /// containerd.
     pub hosts_dir: Option<PathBuf>,
-    /// Directories that may contain `oci:`, `oci-archive:` and `docker-archive:` sources. The agent reads as root, so
-    /// all other paths are refused.
+    /// Directories that may contain `oci:`, `oci-archive:` and `docker-archive:` sources. The agent
+    /// reads as root, so all other paths are refused.
     pub local_dirs: Vec<PathBuf>,
-    /// Source of App Container images: an absolute directory, or the beginning of an HTTP or HTTPS URL.
+    /// Source of App Container images: an absolute directory, or the beginning of an HTTP or HTTPS
+    /// URL.
     pub appc_prefix: String,
-    /// Fraction of the file system, from 0 to 1, that garbage collection keeps free. Once less is free, it frees one
-    /// and a half times as much, but spares [`Recent`](crate::Recent) data.
+    /// Fraction of the file system, from 0 to 1, that garbage collection keeps free. Once less is
+    /// free, it frees one and a half times as much, but spares [`Recent`](crate::Recent) data.
     pub disk_headroom: f64,
-    /// Time after their last use at which images and cached files are removed, even if the disk has room.
+    /// Time after their last use at which images and cached files are removed, even if the disk has
+    /// room.
     pub max_age: Duration,
     /// References of images that garbage collection never removes.
     pub excluded_images: Vec<String>,
@@ -40,7 +43,8 @@ pub struct ImagesConfig {
 }
 
 impl ImagesConfig {
-    /// Returns the defaults: Docker Hub, no credentials, no local sources, a headroom of 20 % and a maximum age of 30 days.
+    /// Returns the defaults: Docker Hub, no credentials, no local sources, a headroom of 20 % and a
+    /// maximum age of 30 days.
     pub fn new(directory: impl Into<PathBuf>) -> ImagesConfig {
         let architecture = match ARCH {
             "x86_64" => "amd64",

@@ -11,8 +11,8 @@ use crate::reference::Reference;
 use crate::store::Layer;
 use crate::users::{Accounts, ImageUser, UserError};
 
-/// Estimated memory overhead of a stored image in the store's in-memory index: `ENTRY_BYTES` per image, plus
-/// `LAYER_BYTES` per layer.
+/// Estimated memory overhead of a stored image in the store's in-memory index: `ENTRY_BYTES` per
+/// image, plus `LAYER_BYTES` per layer.
 const ENTRY_BYTES: usize = 1024;
 const LAYER_BYTES: usize = 256;
 
@@ -21,8 +21,8 @@ const LAYER_BYTES: usize = 256;
 pub struct Image {
     pub(crate) reference: Arc<Reference>,
     pub(crate) content: Arc<Content>,
-    /// Counts this image against the memory budget of the tenant that requested it. `None` until `Images::pull` returns
-    /// the image, and for an image that was recovered after a restart.
+    /// Counts this image against the memory budget of the tenant that requested it. `None` until
+    /// `Images::pull` returns the image, and for an image that was recovered after a restart.
     pub(crate) _charge: Option<[Arc<Charge>; 2]>,
 }
 
@@ -34,12 +34,14 @@ pub(crate) struct ImageKey {
     pub(crate) digest: Digest,
 }
 
-/// The data of a stored image. All tags and other references that resolve to the image share this data.
+/// The data of a stored image. All tags and other references that resolve to the image share this
+/// data.
 pub(crate) struct Content {
     pub(crate) key: ImageKey,
     config: ImageConfig,
     config_version: u32,
-    /// Supersedes an outdated `config`. The `Content` cannot be replaced, because its reference count tracks its leases.
+    /// Supersedes an outdated `config`. The `Content` cannot be replaced, because its reference
+    /// count tracks its leases.
     pub(crate) refreshed_config: OnceLock<ImageConfig>,
     /// Keeps an unreachable source from delaying every launch.
     pub(crate) has_refresh_failed: AtomicBool,
@@ -61,9 +63,10 @@ impl Image {
         &self.reference
     }
 
-    /// Returns the digest that pins this image as `NAME@DIGEST`. It is the digest of the image index, or of the
-    /// manifest if there is no index. A `docker-archive:` has neither, so its digest is that of the configuration.
-    /// The digest of an ACI is that of its uncompressed archive.
+    /// Returns the digest that pins this image as `NAME@DIGEST`. It is the digest of the image
+    /// index, or of the manifest if there is no index. A `docker-archive:` has neither, so its
+    /// digest is that of the configuration. The digest of an ACI is that of its uncompressed
+    /// archive.
     pub fn digest(&self) -> &str {
         &self.content.digest
     }
@@ -74,14 +77,14 @@ impl Image {
     }
 
     /// Returns the layers, bottom first. Each number is the name of a directory in
-    /// [`Images::layers_dir`](crate::Images::layers_dir). The numbers are distinct and never 0. An image has
-    /// between 0 and 499 layers.
+    /// [`Images::layers_dir`](crate::Images::layers_dir). The numbers are distinct and never 0. An
+    /// image has between 0 and 499 layers.
     pub fn layers(&self) -> &[u64] {
         &self.content.layer_numbers
     }
 
-    /// Resolves `user`, `uid`, `user:group` or `uid:gid` in the image's `passwd` and `group` files, without I/O.
-    /// An empty user is root, and `root` exists in every image.
+    /// Resolves `user`, `uid`, `user:group` or `uid:gid` in the image's `passwd` and `group` files,
+    /// without I/O. An empty user is root, and `root` exists in every image.
     ///
     /// # Errors
     /// Fails if a user or group name is not in the image's files, or if a number is not a valid id.
@@ -135,7 +138,8 @@ impl Content {
         self.refreshed_config.get().unwrap_or(&self.config)
     }
 
-    /// Returns whether an earlier version stored the configuration, which may therefore lack fields.
+    /// Returns whether an earlier version stored the configuration, which may therefore lack
+    /// fields.
     pub(crate) fn is_outdated(&self) -> bool {
         self.config_version() < CONFIG_VERSION
     }

@@ -8,13 +8,15 @@ use serde::{Deserialize, Serialize};
 use crate::digest::Digest;
 use crate::manifest::{LAYERS_MAX, ManifestError, Platform, parse_json};
 
-/// Increase this number when [`ImageConfig`] gains a field, so that the configurations of stored images are read again.
+/// Increase this number when [`ImageConfig`] gains a field, so that the configurations of stored
+/// images are read again.
 pub(crate) const CONFIG_VERSION: u32 = 1;
 
 /// Memory limit of an [`ImageConfig`], which stays in memory for as long as its image is cached.
 const CONFIG_BYTES_MAX: usize = 256 << 10;
 
-/// The defaults that an image sets for its containers. An unset field is empty. No string contains a NUL byte.
+/// The defaults that an image sets for its containers. An unset field is empty. No string contains
+/// a NUL byte.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImageConfig {
     /// The user to run as: `user`, `uid`, `user:group` or `uid:gid`. Pass it to
@@ -29,7 +31,8 @@ pub struct ImageConfig {
     /// The paths of the image's `VOLUME` lines, sorted.
     #[serde(default)]
     pub volumes: Vec<String>,
-    /// Name or number of the signal that asks the command to stop. The records of earlier versions lack this field.
+    /// Name or number of the signal that asks the command to stop. The records of earlier versions
+    /// lack this field.
     #[serde(default)]
     pub stop_signal: String,
     /// The working directory inside the image.
@@ -53,8 +56,8 @@ struct Document {
     rootfs: RootFs,
 }
 
-/// The container defaults as they appear in the JSON. The fields are optional, because Docker writes `null` for
-/// unset fields.
+/// The container defaults as they appear in the JSON. The fields are optional, because Docker
+/// writes `null` for unset fields.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Defaults {
@@ -73,8 +76,8 @@ struct RootFs {
 }
 
 impl ImageConfig {
-    /// Parses the configuration of an image whose manifest lists `layer_count` layers. Returns the bottom layer
-    /// first.
+    /// Parses the configuration of an image whose manifest lists `layer_count` layers. Returns the
+    /// bottom layer first.
     pub(crate) fn parse(
         bytes: &[u8],
         platform: &Platform,
@@ -139,10 +142,11 @@ impl ImageConfig {
 
 /// Computes the ChainID of each layer: a digest of the layer and all layers below it.
 ///
-/// A diff ID is the hash of a layer's uncompressed content. In the OCI image specification, the bottom layer's ChainID
-/// is its diff ID, and each higher ChainID is the hash of the string `LOWER_CHAIN_ID DIFF_ID`. An attacker could
-/// publish a bottom layer that contains exactly that string. It would get the ChainID of another tenant's layers, and
-/// so give access to them. To prevent this, Mezzo hashes the bottom diff ID once more.
+/// A diff ID is the hash of a layer's uncompressed content. In the OCI image specification, the
+/// bottom layer's ChainID is its diff ID, and each higher ChainID is the hash of the string
+/// `LOWER_CHAIN_ID DIFF_ID`. An attacker could publish a bottom layer that contains exactly that
+/// string. It would get the ChainID of another tenant's layers, and so give access to them. To
+/// prevent this, Mezzo hashes the bottom diff ID once more.
 fn compute_chain_ids(diff_ids: Vec<Digest>) -> Vec<LayerIds> {
     let mut chain_id = Digest::MIN;
     let link = |diff_id| {

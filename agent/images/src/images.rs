@@ -52,12 +52,14 @@ impl Images {
         self.0.config.directory.join(LAYERS_DIR)
     }
 
-    /// Returns an image from the cache without any I/O, or pulls it. Concurrent requests for the same image share
-    /// one pull, which stops when the last of their futures is dropped. A later pull resumes the downloads.
+    /// Returns an image from the cache without any I/O, or pulls it. Concurrent requests for the
+    /// same image share one pull, which stops when the last of their futures is dropped. A later
+    /// pull resumes the downloads.
     ///
     /// # Errors
-    /// Fails if the source refuses the request or stays unavailable after several retries, if the image is invalid,
-    /// if the disk is still full after garbage collection, or if the tenant uses too many images.
+    /// Fails if the source refuses the request or stays unavailable after several retries, if the
+    /// image is invalid, if the disk is still full after garbage collection, or if the tenant uses
+    /// too many images.
     pub async fn pull(&self, request: PullRequest) -> Result<Image, PullError> {
         let PullRequest { reference, always_pull, credentials, owner, role, progress } = request;
         let store = match self.0.store.get() {
@@ -82,10 +84,11 @@ impl Images {
         self.0.budgets.charge(&owner, role, image)
     }
 
-    /// Protects `images` from garbage collection with a persistent lease. `holder` names the lease's owner, for example
-    /// by a container id. Replaces any earlier lease of that holder.
+    /// Protects `images` from garbage collection with a persistent lease. `holder` names the
+    /// lease's owner, for example by a container id. Replaces any earlier lease of that holder.
     ///
-    /// The lease survives `kill -9`. A power loss may lose the lease, but also ends the containers that need it.
+    /// The lease survives `kill -9`. A power loss may lose the lease, but also ends the containers
+    /// that need it.
     ///
     /// # Errors
     /// Fails if the lease cannot be written.
@@ -97,17 +100,18 @@ impl Images {
         self.store()?.hold(holder, images)
     }
 
-    /// Removes the protection from garbage collection that [`Images::hold`] gave to the images of `holder`, if any. If
-    /// the change cannot be written to disk, the next [`Images::recover`] removes the protection.
+    /// Removes the protection from garbage collection that [`Images::hold`] gave to the images of
+    /// `holder`, if any. If the change cannot be written to disk, the next [`Images::recover`]
+    /// removes the protection.
     pub fn release(&self, holder: &str) {
         if let Ok(Some(store)) = self.existing_store() {
             store.release(holder);
         }
     }
 
-    /// Removes the protection from garbage collection that [`Images::hold`] gave to holders that are not in `live`.
-    /// Returns the images of each remaining holder, in the order given to [`Images::hold`]. Does not create the image
-    /// store if it is missing.
+    /// Removes the protection from garbage collection that [`Images::hold`] gave to holders that
+    /// are not in `live`. Returns the images of each remaining holder, in the order given to
+    /// [`Images::hold`]. Does not create the image store if it is missing.
     ///
     /// # Errors
     /// Fails if an existing store cannot be opened.
@@ -118,7 +122,8 @@ impl Images {
         Ok(self.existing_store()?.map(|store| store.retain_leases(live)).unwrap_or_default())
     }
 
-    /// Lists the stored images by name. An image appears once per tag, or by its digest if it has no tag.
+    /// Lists the stored images by name. An image appears once per tag, or by its digest if it has
+    /// no tag.
     ///
     /// # Errors
     /// Fails if an existing store cannot be opened.
@@ -126,8 +131,8 @@ impl Images {
         Ok(self.existing_store()?.map(|store| store.list()).unwrap_or_default())
     }
 
-    /// Removes an image and the layers that only this image uses. If the reference names one of several tags of the
-    /// image, only that tag is removed.
+    /// Removes an image and the layers that only this image uses. If the reference names one of
+    /// several tags of the image, only that tag is removed.
     ///
     /// # Errors
     /// Fails if the image is not stored or is in use.
@@ -149,27 +154,29 @@ impl Images {
         self.existing_store()?.map_or(Ok(PruneSummary::default()), |store| store.prune(&excluded))
     }
 
-    /// Runs garbage collection. Removes unused images and cached files according to [`ImagesConfig::max_age`] and
-    /// [`ImagesConfig::disk_headroom`]. Also removes the data of pulls that were abandoned more than an hour
-    /// ago. Logs failures. Does nothing if the store was never opened.
+    /// Runs garbage collection. Removes unused images and cached files according to
+    /// [`ImagesConfig::max_age`] and [`ImagesConfig::disk_headroom`]. Also removes the data of
+    /// pulls that were abandoned more than an hour ago. Logs failures. Does nothing if the store
+    /// was never opened.
     pub fn collect(&self) {
         if let Some(store) = self.0.store.get() {
             store.collect(0);
         }
     }
 
-    /// Removes unused images and cached files, least recently used first, until `bytes` are freed. Returns the
-    /// approximate size of the removed data. Logs failures.
+    /// Removes unused images and cached files, least recently used first, until `bytes` are freed.
+    /// Returns the approximate size of the removed data. Logs failures.
     pub fn reclaim(&self, bytes: u64, recent: Recent) -> u64 {
         self.existing_store().ok().flatten().map_or(0, |store| store.reclaim(bytes, recent))
     }
 
-    /// Returns the cached file of `key`. If there is none, calls `fill` to write it. Other callers with the same
-    /// key wait meanwhile; if `fill` fails, the next waiting caller runs its own `fill`. The key is stored only as
-    /// a digest.
+    /// Returns the cached file of `key`. If there is none, calls `fill` to write it. Other callers
+    /// with the same key wait meanwhile; if `fill` fails, the next waiting caller runs its own
+    /// `fill`. The key is stored only as a digest.
     ///
     /// # Errors
-    /// Fails if `fill` fails, if `is_cancelled` returns true while waiting, or if the file cannot be stored.
+    /// Fails if `fill` fails, if `is_cancelled` returns true while waiting, or if the file cannot
+    /// be stored.
     pub fn cached_file<E>(
         &self,
         key: &str,
@@ -179,8 +186,9 @@ impl Images {
         self.store()?.cached_file(key, is_cancelled, fill)
     }
 
-    /// Like [`Images::cached_file`], but returns the resolved path of a directory. `fill` must sync the content, and
-    /// returns its size. A holder has one directory, which is protected like the images of [`Images::hold`].
+    /// Like [`Images::cached_file`], but returns the resolved path of a directory. `fill` must sync
+    /// the content, and returns its size. A holder has one directory, which is protected like the
+    /// images of [`Images::hold`].
     ///
     /// # Errors
     /// Fails like [`Images::cached_file`], or if the disk is too full to keep the directory.
@@ -194,7 +202,8 @@ impl Images {
         self.store()?.hold_directory(holder, key, is_cancelled, fill)
     }
 
-    /// Returns the total length of the cached files, without any I/O. Returns 0 if the store was never opened.
+    /// Returns the total length of the cached files, without any I/O. Returns 0 if the store was
+    /// never opened.
     pub fn cached_file_bytes(&self) -> u64 {
         self.0.store.get().map_or(0, |store| store.cached_file_bytes())
     }
@@ -203,7 +212,8 @@ impl Images {
         reference.qualified(self.0.config.default_host())
     }
 
-    /// Returns the store, and opens or creates it if needed. After a failure, the next call tries again.
+    /// Returns the store, and opens or creates it if needed. After a failure, the next call tries
+    /// again.
     fn store(&self) -> Result<&Arc<ImageStore>, StoreError> {
         let _opening = self.0.opening.lock();
         if let Some(store) = self.0.store.get() {

@@ -1,12 +1,13 @@
-//! The container images of an agent: references, registries, the unpacker and the layer store. The crate knows
-//! nothing about tasks.
+//! The container images of an agent: references, registries, the unpacker and the layer store. The
+//! crate knows nothing about tasks.
 //!
-//! - [`Images::pull`] turns a [`Reference`] into an [`Image`]: read-only layer directories for an overlay mount, and
-//!   the image's configuration.
-//! - A lease protects data from garbage collection. An [`Image`] value acts as a lease until it is dropped.
-//!   [`Images::hold`] adds a lease that survives a restart.
+//! - [`Images::pull`] turns a [`Reference`] into an [`Image`]: read-only layer directories for an
+//!   overlay mount, and the image's configuration.
+//! - A lease protects data from garbage collection. An [`Image`] value acts as a lease until it is
+//!   dropped. [`Images::hold`] adds a lease that survives a restart.
 //! - [`Images::collect`] and [`Images::prune`] remove data without a lease.
-//! - [`Images::cached_file`] caches files downloaded for tasks' URIs, with the same leases and garbage collection.
+//! - [`Images::cached_file`] caches files downloaded for tasks' URIs, with the same leases and
+//!   garbage collection.
 //! - [`TarReader`] reads untrusted tar archives, also those of tasks' URIs.
 //!
 //! # Directory
@@ -17,17 +18,20 @@
 //! | `blobs/` | Downloads that are incomplete or not unpacked yet |
 //! | `files/N` | A cached file |
 //!
-//! Data is synced before its record is written, and data without a record is deleted when the store opens. A crash or
-//! a power loss therefore never leaves a partial layer in use.
+//! Data is synced before its record is written, and data without a record is deleted when the store
+//! opens. A crash or a power loss therefore never leaves a partial layer in use.
 //!
 //! # Tenants
-//! Tenants share layers, and a tenant may run a registry that lies. Knowing a digest must not give access to content:
+//! Tenants share layers, and a tenant may run a registry that lies. Knowing a digest must not give
+//! access to content:
 //!
-//! - An image that was pulled with a task's credentials is served from the cache only to requests with the same
-//!   credentials. Any other request must first get the manifest from the registry.
-//! - A stored layer is reused without a download only if the same registry host once delivered the same blob, and now
-//!   confirms that the requester may read that blob. Any other source must deliver the content.
-//! - A layer enters the store only after its content matched its diff ID, so no source can poison the cache.
+//! - An image that was pulled with a task's credentials is served from the cache only to requests
+//!   with the same credentials. Any other request must first get the manifest from the registry.
+//! - A stored layer is reused without a download only if the same registry host once delivered the
+//!   same blob, and now confirms that the requester may read that blob. Any other source must
+//!   deliver the content.
+//! - A layer enters the store only after its content matched its diff ID, so no source can poison
+//!   the cache.
 //!
 //! # Modules
 //! - Names and documents: `reference`, `digest`, `manifest`, `image_config`, `users`.

@@ -1,4 +1,5 @@
-//! Images on the agent's file system: OCI layouts, their archives, and the output of `docker save`. All functions block.
+//! Images on the agent's file system: OCI layouts, their archives, and the output of `docker save`.
+//! All functions block.
 
 mod error;
 mod files;
@@ -66,8 +67,8 @@ impl LocalImage {
         }
     }
 
-    /// Opens an image from a saved archive, `NAME:TAG.tar` or `NAME.tar`. Used if [`ImagesConfig::default_registry`] is
-    /// a directory instead of a registry host.
+    /// Opens an image from a saved archive, `NAME:TAG.tar` or `NAME.tar`. Used if
+    /// [`ImagesConfig::default_registry`] is a directory instead of a registry host.
     pub(crate) fn open_saved(
         config: &ImagesConfig,
         repository: &str,
@@ -84,15 +85,17 @@ impl LocalImage {
         // Allow any path: the operator, not a task, placed these files and any links to them.
         let files = LocalFiles::open(path, &[PathBuf::from("/")], false)?;
         let is_docker = files.contains(Path::new(DOCKER_MANIFEST));
-        // Choose what to look for inside the archive. A file named `NAME:TAG.tar` already matches the requested tag, so
-        // the tags inside it are ignored. In `NAME.tar`, the image is selected by its tag.
+        // Choose what to look for inside the archive. A file named `NAME:TAG.tar` already matches
+        // the requested tag, so the tags inside it are ignored. In `NAME.tar`, the image is
+        // selected by its tag.
         let tag = (*path == untagged).then_some(if is_docker { &name } else { tag });
         let selector = Selector { tag, digest: reference.digest };
         if is_docker { read_docker(files, selector) } else { read_oci(files, selector, config) }
     }
 }
 
-/// The tag or digest that selects one image, because a layout or an archive may contain several images.
+/// The tag or digest that selects one image, because a layout or an archive may contain several
+/// images.
 #[derive(Clone, Copy)]
 struct Selector<'a> {
     tag: Option<&'a str>,
@@ -150,7 +153,8 @@ fn read_docker(files: LocalFiles, selector: Selector<'_>) -> Result<LocalImage, 
     let images: Vec<SavedImage> = parse_json(DOCKER_MANIFEST, &manifest)?;
     let wanted = selector.tag.and_then(canonical_name);
     let is_selected = |image: &&SavedImage| match selector {
-        // In Docker's archives, the file name of an image's configuration is the digest of that configuration.
+        // In Docker's archives, the file name of an image's configuration is the digest of that
+        // configuration.
         Selector { digest: Some(digest), .. } => {
             images.len() == 1 || image.config.to_string_lossy().contains(&digest.hex())
         }
@@ -178,8 +182,8 @@ impl SavedImage {
     }
 }
 
-/// Returns the repository and tag of a name, without the host. Tools add different hosts to a short name when they
-/// save an image, so the host cannot be compared.
+/// Returns the repository and tag of a name, without the host. Tools add different hosts to a short
+/// name when they save an image, so the host cannot be compared.
 fn canonical_name(name: &str) -> Option<(String, Option<String>)> {
     let Reference { location, tag, .. } = name.parse().ok()?;
     let (Location::Registry { repository, .. } | Location::DefaultRegistry { repository }) =

@@ -1,7 +1,8 @@
 //! Limits the threads that look up host names for image pulls and file downloads.
 //!
-//! `getaddrinfo` cannot be interrupted, so its thread outlives a cancelled request. Without a limit, a framework could
-//! use up the agent's threads by launching and killing tasks that name a host whose name server does not answer.
+//! `getaddrinfo` cannot be interrupted, so its thread outlives a cancelled request. Without a
+//! limit, a framework could use up the agent's threads by launching and killing tasks that name a
+//! host whose name server does not answer.
 
 use std::net::ToSocketAddrs;
 
@@ -11,15 +12,17 @@ use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 
 use crate::sync::{blocking, with_permit};
 
-/// Maximum number of concurrent requests per principal. A request counts while it waits for a response, and a cancelled
-/// request counts until its lookup ends. The limit is twice the number of fetches that a principal may run, so only
-/// cancelled requests can cause a principal to reach it.
+/// Maximum number of concurrent requests per principal. A request counts while it waits for a
+/// response, and a cancelled request counts until its lookup ends. The limit is twice the number of
+/// fetches that a principal may run, so only cancelled requests can cause a principal to reach it.
 const REQUESTS_PER_PRINCIPAL: usize = 64;
-/// Maximum number of a principal's concurrent requests for one top-level role. The rest is left for the other roles.
+/// Maximum number of a principal's concurrent requests for one top-level role. The rest is left for
+/// the other roles.
 const REQUESTS_PER_ROLE: usize = 48;
 
-/// The system's resolver for host names. The image pull or [`LookupLimits::run`] call that starts a lookup counts
-/// against its concurrency limit until the lookup ends, even if the pull or call is cancelled.
+/// The system's resolver for host names. The image pull or [`LookupLimits::run`] call that starts a
+/// lookup counts against its concurrency limit until the lookup ends, even if the pull or call is
+/// cancelled.
 pub struct NameResolver;
 
 impl Resolve for NameResolver {
@@ -43,8 +46,8 @@ impl Default for LookupLimits {
 }
 
 impl LookupLimits {
-    /// Waits until `principal` and its `role` are below their limits, and then runs `request`, whose client must use
-    /// [`NameResolver`].
+    /// Waits until `principal` and its `role` are below their limits, and then runs `request`,
+    /// whose client must use [`NameResolver`].
     pub async fn run<F: Future>(&self, principal: &str, role: &str, request: F) -> F::Output {
         let permit = self.0.acquire(principal.to_owned(), top_level_role(role).to_owned()).await;
         with_permit(permit, request).await

@@ -7,17 +7,19 @@ use serde::de::DeserializeOwned;
 
 use crate::digest::Digest;
 
-/// Size limit of a manifest or an image configuration. Registries apply the same limit to manifests.
+/// Size limit of a manifest or an image configuration. Registries apply the same limit to
+/// manifests.
 pub(crate) const DOCUMENT_BYTES_MAX: u64 = 4 << 20;
 
 /// Maximum nesting depth of image indexes (manifest lists). Real images have at most one index.
 pub(crate) const INDEX_DEPTH_MAX: usize = 3;
 
-/// Maximum number of layers in an image. overlayfs allows 500 lower directories, and the containerizer adds one layer
-/// of its own.
+/// Maximum number of layers in an image. overlayfs allows 500 lower directories, and the
+/// containerizer adds one layer of its own.
 pub(crate) const LAYERS_MAX: usize = 499;
 
-/// Maximum number of names, and of characters per name, that an error quotes from an untrusted document.
+/// Maximum number of names, and of characters per name, that an error quotes from an untrusted
+/// document.
 const QUOTED_NAMES_MAX: usize = 16;
 const QUOTED_CHARS_MAX: usize = 100;
 
@@ -36,8 +38,8 @@ const CONFIG_TYPES: [&str; 2] =
 /// A manifest, an index or an image configuration that cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ManifestError {
-    /// The JSON parser's message is omitted, because it quotes the input. A registry can redirect the agent to an
-    /// internal server, whose response must not reach the requester.
+    /// The JSON parser's message is omitted, because it quotes the input. A registry can redirect
+    /// the agent to an internal server, whose response must not reach the requester.
     #[error("the image's {document} is invalid at line {line}, column {column}; rebuild the image")]
     Syntax { document: &'static str, line: usize, column: usize },
 
@@ -69,8 +71,8 @@ impl ManifestError {
         ManifestError::Invalid("its image indexes (manifest lists) are nested too deeply");
 }
 
-/// An OCI descriptor, which refers to a blob or a manifest. Its field `urls` is ignored, because an image could use
-/// it to make the agent send requests to other hosts.
+/// An OCI descriptor, which refers to a blob or a manifest. Its field `urls` is ignored, because an
+/// image could use it to make the agent send requests to other hosts.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Descriptor {
@@ -105,8 +107,8 @@ struct Document {
 }
 
 impl Manifest {
-    /// Parses a manifest or an index. The JSON fields, not the media type, decide which of the two it is, so the
-    /// same bytes always parse the same way.
+    /// Parses a manifest or an index. The JSON fields, not the media type, decide which of the two
+    /// it is, so the same bytes always parse the same way.
     pub(crate) fn parse(bytes: &[u8]) -> Result<Manifest, ManifestError> {
         match parse_json("manifest", bytes)? {
             Document { schema_version: 1, .. } => Err(ManifestError::Schema1),
@@ -140,7 +142,8 @@ impl Descriptor {
 }
 
 impl Platform {
-    /// Returns the platform `linux/ARCHITECTURE`. `architecture` may end with a variant, as in `arm/v7`.
+    /// Returns the platform `linux/ARCHITECTURE`. `architecture` may end with a variant, as in
+    /// `arm/v7`.
     pub(crate) fn linux(architecture: &str) -> Platform {
         let (architecture, variant) = architecture.split_once('/').unwrap_or((architecture, ""));
         Platform { os: "linux".into(), architecture: architecture.into(), variant: variant.into() }
@@ -167,8 +170,8 @@ impl Platform {
         ManifestError::Platform { wanted: self.name(), available }
     }
 
-    /// Returns the OS, architecture and variant for comparisons. Drops the architecture's default variant, because
-    /// an index may omit it.
+    /// Returns the OS, architecture and variant for comparisons. Drops the architecture's default
+    /// variant, because an index may omit it.
     fn normalized(&self) -> [&str; 3] {
         match [self.os.as_str(), &self.architecture, &self.variant] {
             [os, architecture @ "amd64", "v1"]
@@ -194,8 +197,8 @@ pub(crate) fn parse_json<T: DeserializeOwned>(
     })
 }
 
-/// Formats untrusted names for an error message. Limits their number and length, and keeps control characters out
-/// of the message.
+/// Formats untrusted names for an error message. Limits their number and length, and keeps control
+/// characters out of the message.
 pub(crate) fn quote(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
     let printable = |name: &str| -> String {
         name.chars().filter(char::is_ascii_graphic).take(QUOTED_CHARS_MAX).collect()

@@ -1,7 +1,7 @@
 //! Pulls an image: resolves its reference, obtains its layers and commits it to the store.
 //!
-//! `flight` lets equal requests share one [`Pull`]. `source` reads the manifest, and `pipeline` downloads and unpacks
-//! the layers.
+//! `flight` lets equal requests share one [`Pull`]. `source` reads the manifest, and `pipeline`
+//! downloads and unpacks the layers.
 
 mod error;
 mod flight;
@@ -45,8 +45,8 @@ pub(crate) struct Pull {
 
 impl Pull {
     async fn run(self, reporter: Reporter) -> Result<Image, PullError> {
-        // Check the cache again: another pull may have stored the image while the limit on concurrent pulls delayed
-        // this pull.
+        // Check the cache again: another pull may have stored the image while the limit on
+        // concurrent pulls delayed this pull.
         if !self.always_pull
             && let Some(image) = self.store.cached_image(&self.reference, self.access)
         {
@@ -69,7 +69,8 @@ impl Pull {
             "read the manifest and the configuration of an image"
         );
         let mut result = self.install(&key, &plan, &reporter).await;
-        // After a network failure, keep the downloaded data, so that the next pull can resume from it.
+        // After a network failure, keep the downloaded data, so that the next pull can resume from
+        // it.
         let keep_data = result.as_ref().is_err_and(PullError::is_transient);
         let store = self.store.clone();
         let (origins, chain_ids) = (plan.origins(), plan.chain_ids());
@@ -84,14 +85,16 @@ impl Pull {
             Ok(_) => {
                 tracing::info!(image = %self.reference, digest = %key.digest, "pulled an image");
             }
-            // Build the error only now, so that it reports the free space after this pull's data was removed.
+            // Build the error only now, so that it reports the free space after this pull's data
+            // was removed.
             Err(error) if error.is_disk_full() => result = self.disk_full_error(&plan),
             Err(_) => {}
         }
         result
     }
 
-    /// Tries to replace the outdated configuration of a cached image, which stays usable without its source.
+    /// Tries to replace the outdated configuration of a cached image, which stays usable without
+    /// its source.
     async fn refresh_cached(mut self, content: &Content, reporter: &Reporter) {
         // The tag may point to another image by now.
         Arc::make_mut(&mut self.reference).digest = Some(content.key.digest);
@@ -118,8 +121,8 @@ impl Pull {
         Ok(blocking(move || store.refresh_config(&key, config)).await?)
     }
 
-    /// Downloads, unpacks and stores a new image. If the disk runs out of space or inodes, removes all unused data and
-    /// tries once more.
+    /// Downloads, unpacks and stores a new image. If the disk runs out of space or inodes, removes
+    /// all unused data and tries once more.
     async fn install(
         &self,
         key: &ImageKey,
@@ -130,8 +133,8 @@ impl Pull {
             return self.disk_full_error(plan);
         }
         let stored_layers = || plan.chain_ids().into_iter().filter_map(|id| self.store.layer(id));
-        // Hold references to the stored layers that this pull needs, so that garbage collection cannot remove those
-        // layers meanwhile.
+        // Hold references to the stored layers that this pull needs, so that garbage collection
+        // cannot remove those layers meanwhile.
         let mut leases = Vec::from_iter(stored_layers());
         let result = self.attempt(key, plan, reporter).await;
         if !result.as_ref().is_err_and(PullError::is_disk_full) {

@@ -26,9 +26,9 @@ const TAG_MAX: usize = 128;
 /// - `docker-archive:/FILE[:NAME:TAG][@DIGEST]`
 /// - `appc://NAME[,version=VERSION][,os=OS][,arch=ARCH][,id=ID][@DIGEST]`
 ///
-/// If a reference has both a digest and a tag, the digest selects the image. `Display` prints the normalized form,
-/// which parses to an equal reference. A name without a host stays without one, because each agent has its own
-/// default registry.
+/// If a reference has both a digest and a tag, the digest selects the image. `Display` prints the
+/// normalized form, which parses to an equal reference. A name without a host stays without one,
+/// because each agent has its own default registry.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Reference {
     pub(crate) location: Location,
@@ -216,8 +216,8 @@ impl fmt::Display for Location {
             Location::Registry { host, repository } => &format!("{host}/{repository}"),
             Location::DefaultRegistry { repository } => repository,
         };
-        // Add the prefix `docker://` if the name could be mistaken for a local image. For example, the repository `oci`
-        // with a tag would be parsed as the local format `oci:`.
+        // Add the prefix `docker://` if the name could be mistaken for a local image. For example,
+        // the repository `oci` with a tag would be parsed as the local format `oci:`.
         let first = name.split(':').next();
         let is_ambiguous = LocalFormat::ALL.iter().any(|f| f.prefix().strip_suffix(':') == first);
         write!(f, "{}{name}", if is_ambiguous { "docker://" } else { "" })

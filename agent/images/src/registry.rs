@@ -1,6 +1,7 @@
 //! A client for the pull side of the OCI distribution protocol.
 //!
-//! - Where to ask: `hosts` (the operator's mirrors and certificates), `attempts` (order and retries).
+//! - Where to ask: `hosts` (the operator's mirrors and certificates), `attempts` (order and
+//!   retries).
 //! - Requests: `endpoint` (redirects), `download` (resumable blobs).
 //! - Authentication: `challenge`, `login`, `credentials`, `helper`.
 
@@ -38,8 +39,8 @@ const MANIFEST_TYPES: HeaderValue = HeaderValue::from_static(
      application/vnd.docker.distribution.manifest.v2+json",
 );
 
-/// A client for one repository of a registry, used by a single pull. Connections and tokens are not shared with
-/// other pulls.
+/// A client for one repository of a registry, used by a single pull. Connections and tokens are not
+/// shared with other pulls.
 pub(crate) struct Repository {
     config: Arc<ImagesConfig>,
     host: String,

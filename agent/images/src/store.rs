@@ -1,12 +1,13 @@
-//! The image store. It consists of files on disk (layers, downloads and cached files), a database with their records,
-//! and an index in memory.
+//! The image store. It consists of files on disk (layers, downloads and cached files), a database
+//! with their records, and an index in memory.
 //!
-//! A *lease* is a clone of an item's `Arc`, and protects the item from garbage collection. The index holds one `Arc` of
-//! each item and hands out clones only under its lock. An item with a reference count of one is therefore unused, and
-//! stays unused until the lock is released.
+//! A *lease* is a clone of an item's `Arc`, and protects the item from garbage collection. The
+//! index holds one `Arc` of each item and hands out clones only under its lock. An item with a
+//! reference count of one is therefore unused, and stays unused until the lock is released.
 //!
-//! Records are written under the same lock, so that they change in the same order as the index. They are synced only
-//! after the lock is released, so no thread waits for the disk while it holds the lock.
+//! Records are written under the same lock, so that they change in the same order as the index.
+//! They are synced only after the lock is released, so no thread waits for the disk while it holds
+//! the lock.
 
 mod blobs;
 mod catalog;
@@ -52,11 +53,11 @@ pub(crate) struct ImageStore {
     index: Mutex<Index>,
     /// Signals that a key was removed from [`Index::filling`].
     filled: Condvar,
-    /// Allows only one garbage collection at a time. Two concurrent collections would each try to free the full amount
-    /// of missing space, and so remove too much.
+    /// Allows only one garbage collection at a time. Two concurrent collections would each try to
+    /// free the full amount of missing space, and so remove too much.
     collecting: Mutex<()>,
-    /// Generates the directory names of layers. Layers have their own counter to keep these names short, because
-    /// the options of an overlay mount list them all.
+    /// Generates the directory names of layers. Layers have their own counter to keep these names
+    /// short, because the options of an overlay mount list them all.
     layer_numbers: Counter,
     /// Generates the numbers in the file names of blobs and cached files.
     file_numbers: Counter,
@@ -65,9 +66,9 @@ pub(crate) struct ImageStore {
     excluded: Vec<Reference>,
 }
 
-/// Generates numbers that serve as file and directory names. A number is not reused while the store is open, because a
-/// power loss can undo the deletion of a layer's database record. If the number had been reused, the restored record
-/// would point to the directory of a different layer.
+/// Generates numbers that serve as file and directory names. A number is not reused while the store
+/// is open, because a power loss can undo the deletion of a layer's database record. If the number
+/// had been reused, the restored record would point to the directory of a different layer.
 #[derive(Default)]
 struct Counter {
     highest: AtomicU64,

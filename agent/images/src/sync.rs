@@ -15,8 +15,9 @@ tokio::task_local! {
     static PERMIT: Arc<NestedPermit>;
 }
 
-/// Runs `future`, and keeps `permit` until the future and all of its [`blocking`] work have ended. Cancelling the
-/// future therefore does not free the permit while a thread still works for that future.
+/// Runs `future`, and keeps `permit` until the future and all of its [`blocking`] work have ended.
+/// Cancelling the future therefore does not free the permit while a thread still works for that
+/// future.
 pub(crate) fn with_permit<F: Future>(
     permit: NestedPermit,
     future: F,
@@ -38,8 +39,8 @@ pub(crate) fn blocking<T: Send + 'static>(
         match task.await.map_err(|error| error.try_into_panic()) {
             Ok(value) => value,
             Err(Ok(panic)) => resume_unwind(panic),
-            // Tokio cancelled the blocking task because the runtime is shutting down. There is no result to return, so
-            // stay pending until the runtime drops this future too.
+            // Tokio cancelled the blocking task because the runtime is shutting down. There is no
+            // result to return, so stay pending until the runtime drops this future too.
             Err(Err(_)) => pending().await,
         }
     }
@@ -55,7 +56,8 @@ impl<K, V> Default for WeakMap<K, V> {
 }
 
 impl<K: Eq + Hash, V> WeakMap<K, V> {
-    /// Returns the value of `key` if it exists and `is_current` returns true for it. Otherwise creates a new value.
+    /// Returns the value of `key` if it exists and `is_current` returns true for it. Otherwise
+    /// creates a new value.
     pub(crate) fn share(
         &self,
         key: K,
@@ -84,7 +86,8 @@ mod tests {
 
     use super::*;
 
-    /// Regression test: a tenant could occupy all blocking threads by starting and cancelling slow pulls.
+    /// Regression test: a tenant could occupy all blocking threads by starting and cancelling slow
+    /// pulls.
     #[tokio::test]
     async fn cancelled_future_keeps_its_permit_until_its_blocking_work_ends() {
         let permits = NestedPermits::new(1, 1);

@@ -1,7 +1,8 @@
 //! Unpacks a layer into a directory that overlayfs can use as a lower layer.
 //!
-//! The archive is untrusted. The unpacker resolves symbolic links itself, as if the layer were the root directory, and
-//! gives the kernel only paths without links and without `..`. It opens them with `openat2`, which enforces that.
+//! The archive is untrusted. The unpacker resolves symbolic links itself, as if the layer were the
+//! root directory, and gives the kernel only paths without links and without `..`. It opens them
+//! with `openat2`, which enforces that.
 //!
 //! - Reading: `stream` (decompression and digests), `tar_reader`, `pax`, `sparse`.
 //! - Writing: `layer` (the rules for each kind of entry), `directory`, `attributes`, `whiteouts`.
@@ -51,11 +52,13 @@ impl Default for UnpackLimits {
     }
 }
 
-/// Unpacks an uncompressed tar archive into the empty directory `target`. `lower` lists the unpacked layers below it,
-/// bottom first; they are only read. Returns the approximate disk usage in bytes. Needs root.
+/// Unpacks an uncompressed tar archive into the empty directory `target`. `lower` lists the
+/// unpacked layers below it, bottom first; they are only read. Returns the approximate disk usage
+/// in bytes. Needs root.
 ///
 /// # Errors
-/// Fails if the archive is damaged, exceeds a limit, or cannot be written. The caller must then delete `target`.
+/// Fails if the archive is damaged, exceeds a limit, or cannot be written. The caller must then
+/// delete `target`.
 pub fn unpack(
     archive: impl BufRead,
     target: &Path,
@@ -65,13 +68,14 @@ pub fn unpack(
     unpack_guarded(archive, None, target, lower, limits, &mut |_| Ok(()))
 }
 
-/// Unpacks like [`unpack`], and calls `reserve` with the approximate disk usage of each write before making it.
-/// Unpacking stops if `reserve` returns an error.
+/// Unpacks like [`unpack`], and calls `reserve` with the approximate disk usage of each write
+/// before making it. Unpacking stops if `reserve` returns an error.
 ///
-/// Counting the bytes of the archive would not be enough: a tiny entry can make the unpacker copy a huge file from a
-/// lower layer, or create many parent directories.
+/// Counting the bytes of the archive would not be enough: a tiny entry can make the unpacker copy a
+/// huge file from a lower layer, or create many parent directories.
 ///
-/// A `subdirectory` of the archive becomes the root of the layer, and all entries outside it are skipped.
+/// A `subdirectory` of the archive becomes the root of the layer, and all entries outside it are
+/// skipped.
 pub(crate) fn unpack_guarded(
     archive: impl BufRead,
     subdirectory: Option<&str>,
@@ -107,8 +111,9 @@ mod tests {
 
     use super::*;
 
-    /// Regression test: a tar entry without content, such as a hard link to a large file of a lower layer, could write
-    /// enough data to fill the disk. Cancelling the pull did not stop that write.
+    /// Regression test: a tar entry without content, such as a hard link to a large file of a lower
+    /// layer, could write enough data to fill the disk. Cancelling the pull did not stop that
+    /// write.
     #[test]
     fn reserves_space_for_data_that_is_not_in_the_archive() {
         let lower = TempDir::new().unwrap();

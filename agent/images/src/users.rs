@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::unpack::{MergedView, UnpackError};
 
-/// Size limit of `/etc/passwd` and of `/etc/group`, which stay in memory. It allows several thousand entries.
+/// Size limit of `/etc/passwd` and of `/etc/group`, which stay in memory. It allows several
+/// thousand entries.
 const FILE_BYTES_MAX: u64 = 256 << 10;
 
 /// The identity of a process in an image. All ids are those inside the container.
@@ -100,10 +101,12 @@ impl Accounts {
             "" => entry.as_ref().map_or(0, |entry| entry.gid),
             group => self.gid(group)?,
         };
-        // Add the primary group to the supplementary groups too. Otherwise a process could leave that group by running
-        // a setgid program, and so bypass file permissions that deny the group access (CVE-2022-2989).
+        // Add the primary group to the supplementary groups too. Otherwise a process could leave
+        // that group by running a setgid program, and so bypass file permissions that deny the
+        // group access (CVE-2022-2989).
         let mut groups = vec![gid];
-        // Add the user's groups from `/etc/group` only if no group was given explicitly, as Docker does.
+        // Add the user's groups from `/etc/group` only if no group was given explicitly, as Docker
+        // does.
         if let (Some(name), "") = (name, group) {
             let is_member = |group: &Group| group.members.split(',').any(|member| member == name);
             groups.extend(self.groups().filter(is_member).map(|group| group.gid));
@@ -162,8 +165,8 @@ fn entries(file: &str) -> impl Iterator<Item = impl Iterator<Item = &str>> {
     file.lines().map(str::trim).filter(is_entry).map(|line| line.split(':'))
 }
 
-/// Parses a numeric uid or gid. Returns `None` if `text` is a user or group name instead. A number that is out of range
-/// is an error, and is not treated as a name.
+/// Parses a numeric uid or gid. Returns `None` if `text` is a user or group name instead. A number
+/// that is out of range is an error, and is not treated as a name.
 fn numeric_id(text: &str) -> Result<Option<u32>, UserError> {
     let digits = text.strip_prefix(['+', '-']).unwrap_or(text);
     if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {

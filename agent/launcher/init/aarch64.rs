@@ -51,7 +51,8 @@ global_asm!(
 pub unsafe fn call(number: usize, arguments: [usize; 6]) -> isize {
     let [a, b, c, d, e, f] = arguments;
     let result;
-    // SAFETY: the kernel changes only the register x0, and the memory that the caller's arguments refer to.
+    // SAFETY: the kernel changes only the register x0, and the memory that the caller's arguments
+    // refer to.
     unsafe {
         asm!(
             "svc #0",
@@ -73,8 +74,8 @@ pub unsafe fn clone(
     argument: *mut u8,
 ) -> isize {
     let result;
-    // SAFETY: the child starts on the new stack with a copy of this thread's registers, calls `function` and never
-    // returns. The parent continues as after any system call.
+    // SAFETY: the child starts on the new stack with a copy of this thread's registers, calls
+    // `function` and never returns. The parent continues as after any system call.
     unsafe {
         asm!(
             "svc #0",

@@ -16,7 +16,8 @@ const ETIMEDOUT: i32 = 110;
 const ESTALE: i32 = 116;
 const ECANCELED: i32 = 125;
 
-/// Number of the socket `PROC_FD` after `move_proc_socket`: the first number above the output pipes and the signalfd.
+/// Number of the socket `PROC_FD` after `move_proc_socket`: the first number above the output pipes
+/// and the signalfd.
 const MOVED_PROC_FD: i32 = 9;
 
 /// Search path if the environment has no `PATH`, as in execvp(3).
@@ -25,10 +26,12 @@ const DEFAULT_PATH: &[u8] = b"/bin:/usr/bin";
 /// Maximum path length, including the terminating NUL byte.
 const PATH_MAX: usize = 4096;
 
-/// Size of the child's stack between vfork and exec. Only the pages that the child touches cost memory.
+/// Size of the child's stack between vfork and exec. Only the pages that the child touches cost
+/// memory.
 const STACK_SIZE: usize = 18 * 1024;
 
-/// The stack grows down and the candidate path grows up from the middle of one page, so the child touches only that page.
+/// The stack grows down and the candidate path grows up from the middle of one page, so the child
+/// touches only that page.
 #[repr(C, align(4096))]
 struct ChildMemory {
     stack: [u8; STACK_SIZE],
@@ -48,12 +51,13 @@ pub struct Command<'o> {
 }
 
 impl<'o> Command<'o> {
-    /// Runs the program `argv[1]` with the arguments `argv[2..]` in a new session, and redirects its output to
-    /// `output`. Returns the child's pid once the exec has succeeded, or the errno if vfork or exec failed.
+    /// Runs the program `argv[1]` with the arguments `argv[2..]` in a new session, and redirects
+    /// its output to `output`. Returns the child's pid once the exec has succeeded, or the errno if
+    /// vfork or exec failed.
     ///
     /// # Safety
-    /// Both arrays hold C strings and end with a null pointer; `argv` has at least three elements and may be
-    /// overwritten. Call this function only once.
+    /// Both arrays hold C strings and end with a null pointer; `argv` has at least three elements
+    /// and may be overwritten. Call this function only once.
     pub unsafe fn spawn(
         input: &'o Input,
         output: &'o Output,
@@ -63,8 +67,8 @@ impl<'o> Command<'o> {
     ) -> Result<i32, i32> {
         let mut command = Command { input, output, options, argv, environment, errno: 0 };
         let shared: *mut Command<'_> = &raw mut command;
-        // SAFETY: the child has its own stack and shares all other memory. This thread is suspended until the child
-        // calls exec or exits, so the two never access the memory at the same time.
+        // SAFETY: the child has its own stack and shares all other memory. This thread is suspended
+        // until the child calls exec or exits, so the two never access the memory at the same time.
         let pid = unsafe {
             let top = (&raw mut CHILD_MEMORY.stack).cast::<u8>().add(STACK_SIZE);
             syscall::vfork(top, Self::child, shared.cast())
@@ -72,7 +76,8 @@ impl<'o> Command<'o> {
         if pid < 0 {
             return Err(-pid);
         }
-        // SAFETY: the child no longer uses this memory. The read goes through the same pointer as the child's write.
+        // SAFETY: the child no longer uses this memory. The read goes through the same pointer as
+        // the child's write.
         match unsafe { (&raw const (*shared).errno).read_volatile() } {
             0 => Ok(pid),
             errno => Err(errno),
@@ -83,8 +88,9 @@ impl<'o> Command<'o> {
         let command = shared.cast::<Command<'_>>();
         syscall::new_session();
         syscall::unblock_all_signals();
-        // SAFETY: `shared` points to the `Command` that `spawn` created. The parent is suspended in `spawn` until this
-        // child calls exec or exits. The caller of `spawn` guarantees that `argv` and `environment` are valid.
+        // SAFETY: `shared` points to the `Command` that `spawn` created. The parent is suspended in
+        // `spawn` until this child calls exec or exits. The caller of `spawn` guarantees that
+        // `argv` and `environment` are valid.
         unsafe {
             (*command).input.redirect();
             (*command).output.redirect();
@@ -101,7 +107,8 @@ impl<'o> Command<'o> {
     }
 }
 
-/// Frees the number `PROC_FD`, so that the output pipes get the same descriptor numbers in every container.
+/// Frees the number `PROC_FD`, so that the output pipes get the same descriptor numbers in every
+/// container.
 pub fn move_proc_socket() {
     syscall::duplicate(PROC_FD, MOVED_PROC_FD);
     syscall::set_close_on_exec(MOVED_PROC_FD);
@@ -115,7 +122,8 @@ fn prepare(options: Options) -> Result<(), i32> {
         let mut byte = 0;
         // SAFETY: `byte` has room for one byte.
         let mut read = || unsafe { syscall::read(MOVED_PROC_FD, &raw mut byte, 1) };
-        // Wait for the end of the stream too, so that the privileged peer is gone before the command runs.
+        // Wait for the end of the stream too, so that the privileged peer is gone before the
+        // command runs.
         if (read(), read()) != (1, 0) {
             return Err(ECANCELED);
         }
@@ -163,8 +171,8 @@ unsafe fn execute(argv: *mut *const u8, environment: *const *const u8) -> i32 {
 
 /// Executes the file at `path`. As in execvp(3), a text file without `#!` is run by the shell.
 unsafe fn execute_at(path: *const u8, argv: *mut *const u8, environment: *const *const u8) -> i32 {
-    // SAFETY: the arrays are as `Command::spawn` requires. For a script, the shell and the script's path overwrite
-    // `argv[1]` and `argv[2]`, which both exist.
+    // SAFETY: the arrays are as `Command::spawn` requires. For a script, the shell and the script's
+    // path overwrite `argv[1]` and `argv[2]`, which both exist.
     unsafe {
         let errno = syscall::execve(path, argv.add(2).cast_const(), environment);
         if errno != ENOEXEC {
@@ -192,10 +200,12 @@ unsafe fn variable(environment: *const *const u8, name: &[u8]) -> Option<&'stati
 }
 
 /// # Safety
-/// `text` must point to a C string that stays valid and unchanged while the returned slice is in use.
+/// `text` must point to a C string that stays valid and unchanged while the returned slice is in
+/// use.
 pub unsafe fn bytes(text: *const u8) -> &'static [u8] {
     let mut length = 0;
-    // SAFETY: the caller guarantees that `text` is a valid C string. The loop stops at its NUL byte.
+    // SAFETY: the caller guarantees that `text` is a valid C string. The loop stops at its NUL
+    // byte.
     unsafe {
         while text.add(length).read_volatile() != 0 {
             length += 1;

@@ -1,7 +1,9 @@
-//! Forwards signals to the command. SIGTERM is the request to stop, and becomes the container's stop signal.
+//! Forwards signals to the command. SIGTERM is the request to stop, and becomes the container's
+//! stop signal.
 //!
-//! In an image only the command gets a signal, as in Docker, so that a server can stop its workers in order. Without an
-//! image the command's process group gets the signal, because tasks that were written for Mesos expect that.
+//! In an image only the command gets a signal, as in Docker, so that a server can stop its workers
+//! in order. Without an image the command's process group gets the signal, because tasks that were
+//! written for Mesos expect that.
 
 use crate::options::Options;
 use crate::protocol::KILL_REQUEST;
@@ -15,11 +17,12 @@ const SIGWINCH: i32 = 28;
 pub struct Forwarder {
     command: i32,
     options: Options,
-    /// True if init is process 1 of the command's pid namespace, so that `/proc` lists the container's processes.
+    /// True if init is process 1 of the command's pid namespace, so that `/proc` lists the
+    /// container's processes.
     owns_namespace: bool,
     has_command_ended: bool,
-    /// Set by a stop request if `owns_namespace` is true. The members of the command's process group have received the
-    /// stop signal unless their pid is above this value.
+    /// Set by a stop request if `owns_namespace` is true. The members of the command's process
+    /// group have received the stop signal unless their pid is above this value.
     last_signalled_pid: Option<i32>,
 }
 
@@ -30,7 +33,8 @@ impl Forwarder {
     }
 
     pub fn forward(&mut self, received: i32) {
-        // A restarted agent repeats its stop request, and the command's pid may have been reused by then.
+        // A restarted agent repeats its stop request, and the command's pid may have been reused by
+        // then.
         if self.has_command_ended {
             return;
         }
@@ -50,17 +54,20 @@ impl Forwarder {
         }
     }
 
-    /// Returns whether the command is a shell that would neither exit on `signal` nor pass it on. A shell assumes that
-    /// a terminal has sent such a signal to the whole process group, and keeps waiting for its child.
+    /// Returns whether the command is a shell that would neither exit on `signal` nor pass it on. A
+    /// shell assumes that a terminal has sent such a signal to the whole process group, and keeps
+    /// waiting for its child.
     fn would_be_lost_in_shell(&self, signal: i32) -> bool {
-        // Shells catch SIGINT even without a trap, but a script that traps SIGINT usually traps SIGTERM too.
+        // Shells catch SIGINT even without a trap, but a script that traps SIGINT usually traps
+        // SIGTERM too.
         let has_trap = || processes::command_catches(if signal == SIGINT { SIGTERM } else { signal });
         matches!(signal, SIGINT | SIGQUIT | SIGWINCH)
             && self.owns_namespace
             && (processes::command_is_shell() || (processes::command_is_script() && !has_trap()))
     }
 
-    /// After a stop request, sends the stop signal to the remaining processes that have not received it.
+    /// After a stop request, sends the stop signal to the remaining processes that have not
+    /// received it.
     pub fn handle_end_of_command(&mut self) {
         self.has_command_ended = true;
         if let Some(last) = self.last_signalled_pid {

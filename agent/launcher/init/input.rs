@@ -1,12 +1,14 @@
 //! Passes the agent's input packets to the command's standard input or terminal.
 //!
-//! This process holds the pipe or the terminal, so the command notices no restart of the agent. Writes never block,
-//! because a command may wait for its output to be read before it reads further input.
+//! This process holds the pipe or the terminal, so the command notices no restart of the agent.
+//! Writes never block, because a command may wait for its output to be read before it reads further
+//! input.
 
 use crate::protocol::input::{DATA, END, PACKET_SIZE, RESIZE, SIGNAL};
 use crate::syscall::{self, EAGAIN, PollFd};
 
-/// Ctrl-D, which a terminal turns into an end of file. After an incomplete line, the first Ctrl-D only submits that line.
+/// Ctrl-D, which a terminal turns into an end of file. After an incomplete line, the first Ctrl-D
+/// only submits that line.
 const END_OF_TRANSMISSION: &[u8] = b"\x04\x04";
 
 static mut PACKET: [u8; PACKET_SIZE] = [0; PACKET_SIZE];
@@ -20,7 +22,8 @@ pub struct Input {
     writer: i32,
     is_terminal: bool,
     command: Option<i32>,
-    /// The bytes of the last packet that the command has not taken yet. No packet is read meanwhile.
+    /// The bytes of the last packet that the command has not taken yet. No packet is read
+    /// meanwhile.
     pending: &'static [u8],
 }
 
@@ -28,7 +31,8 @@ impl Input {
     /// Input of a command that inherits the standard input of this process.
     pub const NONE: Input = Input { agent: -1, reader: -1, writer: -1, is_terminal: false, command: None, pending: &[] };
 
-    /// Writes to the master side of `terminal`, or else to a new pipe. Returns the errno on failure.
+    /// Writes to the master side of `terminal`, or else to a new pipe. Returns the errno on
+    /// failure.
     pub fn open(terminal: Option<i32>) -> Result<Input, i32> {
         let (reader, writer) = match terminal {
             Some(master) => (-1, syscall::copy_descriptor(master)?),
@@ -80,7 +84,8 @@ impl Input {
 
     fn receive(&mut self) {
         let buffer = (&raw mut PACKET).cast::<u8>();
-        // SAFETY: there is one thread, and `pending`, the only other reference to the buffer, is empty.
+        // SAFETY: there is one thread, and `pending`, the only other reference to the buffer, is
+        // empty.
         let packet = unsafe {
             let length = syscall::read(self.agent, buffer, PACKET_SIZE);
             core::slice::from_raw_parts(buffer, length.max(0) as usize)

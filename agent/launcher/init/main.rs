@@ -1,23 +1,25 @@
 //! `mezzo-init`: process 1 of a container, and the only helper process that runs alongside a task.
 //!
-//! Init runs one command in a new session and forwards signals to it. The command cannot be process 1 itself, because
-//! process 1 of a pid namespace ignores SIGTERM by default. Init also reaps orphans and appends the command's output to
-//! the log files. When the command ends, init writes its wait status to the *exit file*, which preserves the status
-//! even if the agent and the launcher are dead. Then init exits, which ends the pid namespace.
+//! Init runs one command in a new session and forwards signals to it. The command cannot be process
+//! 1 itself, because process 1 of a pid namespace ignores SIGTERM by default. Init also reaps
+//! orphans and appends the command's output to the log files. When the command ends, init writes
+//! its wait status to the *exit file*, which preserves the status even if the agent and the
+//! launcher are dead. Then init exits, which ends the pid namespace.
 //!
-//! After a termination request, other processes may need time to exit too, such as a server that a shell started. Init
-//! signals them and waits until all have exited. The agent kills any processes that remain after the grace period.
+//! After a termination request, other processes may need time to exit too, such as a server that a
+//! shell started. Init signals them and waits until all have exited. The agent kills any processes
+//! that remain after the grace period.
 //!
 //! A command that must be process 1 gets a nested pid namespace; see `src/nested_namespace.rs`.
 //!
-//! Init runs as the task's user, but the agent and the launcher trust its reports, so the task must not be able to
-//! trace it. To prevent tracing, the launcher executes init from a file that the user cannot read, and init makes
-//! itself non-dumpable as its first action.
+//! Init runs as the task's user, but the agent and the launcher trust its reports, so the task must
+//! not be able to trace it. To prevent tracing, the launcher executes init from a file that the
+//! user cannot read, and init makes itself non-dumpable as its first action.
 //!
 //! Under the name `mezzo-check` it supervises the command of a check instead; see `check`.
 //!
-//! Every task has an init, so memory use matters: there is no libc, allocator or thread. All instances run from one
-//! memfd and share their text pages.
+//! Every task has an init, so memory use matters: there is no libc, allocator or thread. All
+//! instances run from one memfd and share their text pages.
 //!
 //! ```text
 //! _start -> block all signals -> vfork ---------> child: setsid, unblock, execve
@@ -57,24 +59,27 @@ const EXIT_NOT_EXECUTED: i32 = 127;
 /// Called by `_start` with the address of the initial stack: argc, argv, 0, envp, 0.
 ///
 /// # Safety
-/// `stack` must be the initial stack pointer that the kernel gave this process. Call this function only once.
+/// `stack` must be the initial stack pointer that the kernel gave this process. Call this function
+/// only once.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
     syscall::set_dumpable(false);
-    // SAFETY: the kernel's ABI guarantees that the initial stack holds argc, argv, 0, envp, 0, in this order.
+    // SAFETY: the kernel's ABI guarantees that the initial stack holds argc, argv, 0, envp, 0, in
+    // this order.
     let (argc, argv, environment) = unsafe {
         let argc = *stack;
         let argv = stack.add(1).cast::<*const u8>();
         (argc, argv, argv.add(argc + 1).cast_const())
     };
-    // The launcher always passes at least four arguments: init's own name, its options, the program to run, and that
-    // program's `argv[0]`.
+    // The launcher always passes at least four arguments: init's own name, its options, the program
+    // to run, and that program's `argv[0]`.
     if argc < 4 {
         syscall::exit(EXIT_NOT_EXECUTED);
     }
-    // Block all signals, so that the kernel queues them for the signalfd. Otherwise it would discard them, because
-    // process 1 of a pid namespace receives no signal for which it has no handler. To cover the time before this line,
-    // the launcher has already blocked them before the exec.
+    // Block all signals, so that the kernel queues them for the signalfd. Otherwise it would
+    // discard them, because process 1 of a pid namespace receives no signal for which it has no
+    // handler. To cover the time before this line, the launcher has already blocked them before the
+    // exec.
     syscall::block_all_signals();
     // SAFETY: argv[0] and argv[1] are C strings.
     let (name, options) = unsafe { (command::bytes(*argv), Options::parse(command::bytes(*argv.add(1)))) };
@@ -85,20 +90,22 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
     let is_check = name == CHECK_NAME.to_bytes();
     syscall::set_name(if is_check { CHECK_NAME } else { INIT_NAME });
     if syscall::own_pid() != 1 {
-        // Without a pid namespace this process is not pid 1, so it adopts orphaned descendants only as a subreaper.
+        // Without a pid namespace this process is not pid 1, so it adopts orphaned descendants only
+        // as a subreaper.
         syscall::become_subreaper();
     }
     syscall::set_close_on_exec(STATUS_FD);
-    // Map the exit file, which will receive the command's wait status. The supervisor of a check (such as a health
-    // check) has no exit file, because it reports the status on a socket.
+    // Map the exit file, which will receive the command's wait status. The supervisor of a check
+    // (such as a health check) has no exit file, because it reports the status on a socket.
     let record = if is_check { Ok(core::ptr::null_mut()) } else { syscall::map_record(EXIT_FD) };
     let record = record.unwrap_or_else(|errno| fail(errno));
     if options.executable { syscall::set_close_on_exec(EXIT_FD) } else { syscall::close(EXIT_FD) }
     if options.nested_namespace {
         command::move_proc_socket();
     }
-    // Open the output pipes before the signalfd, because the order determines their descriptor numbers. The agent opens
-    // the pipes by those numbers to save the last output of a killed container (see `src/last_output.rs`).
+    // Open the output pipes before the signalfd, because the order determines their descriptor
+    // numbers. The agent opens the pipes by those numbers to save the last output of a killed
+    // container (see `src/last_output.rs`).
     // SAFETY: `record` is null, or the mapped exit file.
     let mut output = unsafe { Output::open(options, record) }.unwrap_or_else(|errno| fail(errno));
     let signals = syscall::signal_descriptor();
@@ -117,14 +124,15 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
             if is_check {
                 syscall::exit(EXIT_NOT_EXECUTED);
             }
-            // Write the failure to the exit file too. If the launcher has died, the report on the status pipe is lost,
-            // and the agent can learn of the failure only from the exit file.
+            // Write the failure to the exit file too. If the launcher has died, the report on the
+            // status pipe is lost, and the agent can learn of the failure only from the exit file.
             write_exit_status(record, EXIT_NOT_EXECUTED << 8);
             syscall::exit(EXIT_NOT_EXECUTED);
         }
     };
     syscall::write(STATUS_FD, &protocol::record(KIND_STARTED, 0, 0, 0));
-    // If the launcher has died, the write raised SIGPIPE. Forwarding that signal would kill the command.
+    // If the launcher has died, the write raised SIGPIPE. Forwarding that signal would kill the
+    // command.
     syscall::discard_signal(SIGPIPE);
     output.close_writers();
     input.hand_over(command);
@@ -146,8 +154,8 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
                         if pid == command && command_status.is_none() {
                             command_status = Some(status);
                             if forwarder.is_waiting() {
-                                // Write the exit file now, before waiting for the remaining processes, because the
-                                // agent may kill init during that wait.
+                                // Write the exit file now, before waiting for the remaining
+                                // processes, because the agent may kill init during that wait.
                                 write_exit_status(record, status);
                             }
                             forwarder.handle_end_of_command();
@@ -190,7 +198,8 @@ fn write_exit_status(record: *mut u64, status: i32) {
             break;
         }
     }
-    // SAFETY: `record` is the mapped start of the exit file, which the launcher has checked to be long enough.
+    // SAFETY: `record` is the mapped start of the exit file, which the launcher has checked to be
+    // long enough.
     unsafe { record.write_volatile(text.to_le()) };
 }
 

@@ -1,17 +1,20 @@
 //! Copies the command's output to the log files, or in packets to the agent.
 //!
-//! The command writes into pipes, and this process appends the data to the log files. If the command's stdout were the
-//! log file itself, every `> /dev/stdout` in a script would reopen that file and truncate it.
+//! The command writes into pipes, and this process appends the data to the log files. If the
+//! command's stdout were the log file itself, every `> /dev/stdout` in a script would reopen that
+//! file and truncate it.
 //!
-//! A full disk must not stop the task. Output that cannot be written is therefore dropped, and counted for its readers.
+//! A full disk must not stop the task. Output that cannot be written is therefore dropped, and
+//! counted for its readers.
 
 use crate::input::Input;
 use crate::options::Options;
 use crate::protocol::{DROPPED_OFFSET, KIND_STDERR, KIND_STDOUT, OUTPUT_PACKET_SIZE};
 use crate::syscall::{self, EAGAIN, PollFd};
 
-/// Maximum number of times that the pipes are read after the command has exited. The limit is needed because other
-/// processes may keep writing. 64 reads of 16 KiB empty a pipe of the maximum size, 1 MiB.
+/// Maximum number of times that the pipes are read after the command has exited. The limit is
+/// needed because other processes may keep writing. 64 reads of 16 KiB empty a pipe of the maximum
+/// size, 1 MiB.
 const ROUNDS_AFTER_END: usize = 64;
 
 /// The first byte is for the kind of a packet. The pages use no memory until they are written.
@@ -22,8 +25,8 @@ pub struct Output {
     /// Read ends of the pipes. An entry is negative once all writers have closed that pipe.
     readers: [i32; 2],
     writers: [i32; 2],
-    /// True if a pseudo-terminal replaces the pipes. Both `writers` are then its slave side, `readers[0]` is its master
-    /// side, and `readers[1]` is unused.
+    /// True if a pseudo-terminal replaces the pipes. Both `writers` are then its slave side,
+    /// `readers[0]` is its master side, and `readers[1]` is unused.
     is_terminal: bool,
     in_packets: bool,
     has_lost_packet: bool,
@@ -32,8 +35,8 @@ pub struct Output {
 }
 
 impl Output {
-    /// Makes the pipes or the pseudo-terminal. With a terminal, all output counts as stdout, as with `docker run --tty`.
-    /// Returns the errno on failure.
+    /// Makes the pipes or the pseudo-terminal. With a terminal, all output counts as stdout, as
+    /// with `docker run --tty`. Returns the errno on failure.
     ///
     /// # Safety
     /// `exit_file` is null, or a result of `syscall::map_record`.
@@ -73,8 +76,8 @@ impl Output {
         }
     }
 
-    /// Copies output and input until the signalfd `signals` is readable or the socket `agent` is closed. Returns true if
-    /// `agent` is closed. Pass a negative `agent` to wait only for signals.
+    /// Copies output and input until the signalfd `signals` is readable or the socket `agent` is
+    /// closed. Returns true if `agent` is closed. Pass a negative `agent` to wait only for signals.
     pub fn copy_until(&mut self, input: &mut Input, signals: i32, agent: i32) -> bool {
         loop {
             let [stdout, stderr] = self.readers;
@@ -103,7 +106,8 @@ impl Output {
         }
     }
 
-    /// Returns the wait status to report. A session whose output did not reach the agent ends as by a broken pipe.
+    /// Returns the wait status to report. A session whose output did not reach the agent ends as by
+    /// a broken pipe.
     pub fn final_status(&self, status: i32) -> i32 {
         if self.has_lost_packet && status == 0 { crate::SIGPIPE } else { status }
     }
@@ -125,7 +129,8 @@ impl Output {
                     let dropped = syscall::write(file, buffer.get(start..=length as usize).unwrap_or_default());
                     self.has_lost_packet |= self.in_packets && dropped > 0;
                     if dropped > 0 && !self.exit_file.is_null() && syscall::is_record_writable(self.exit_file) {
-                        // SAFETY: the mapping includes both counters, and only this process writes to it.
+                        // SAFETY: the mapping includes both counters, and only this process writes
+                        // to it.
                         unsafe {
                             let counter = self.exit_file.byte_add(DROPPED_OFFSET).add(file as usize - 1);
                             counter.write_volatile(counter.read_volatile() + dropped as u64);

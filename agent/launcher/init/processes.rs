@@ -9,8 +9,8 @@ const LIST_SIZE: usize = 256;
 /// Offsets of the length of an entry, and of its name, in `struct linux_dirent64`.
 const LENGTH_OFFSET: usize = 16;
 const NAME_OFFSET: usize = 19;
-/// Size of the buffer for the list of this process's children. Children whose pids do not fit are killed after the list
-/// has been read again.
+/// Size of the buffer for the list of this process's children. Children whose pids do not fit are
+/// killed after the list has been read again.
 const CHILDREN_SIZE: usize = 1024;
 
 pub const SIGKILL: i32 = 9;
@@ -28,8 +28,9 @@ pub fn command_is_shell() -> bool {
     matches!(syscall::read_file(c"/proc/2/comm", &mut name), Some(b"sh\n" | b"ash\n" | b"bash\n" | b"dash\n"))
 }
 
-/// Returns whether the command's executable is a shell, whatever the name of the process. `/proc/2/cmdline` would tell
-/// the programs of BusyBox apart, but reading it waits for the command's memory, so a task could block init.
+/// Returns whether the command's executable is a shell, whatever the name of the process.
+/// `/proc/2/cmdline` would tell the programs of BusyBox apart, but reading it waits for the
+/// command's memory, so a task could block init.
 pub fn command_is_script() -> bool {
     let mut buffer = MaybeUninit::<[u8; 128]>::uninit();
     let Some(path) = syscall::read_link(c"/proc/2/exe", &mut buffer) else { return false };
@@ -51,15 +52,16 @@ pub fn command_catches(signal: i32) -> bool {
     false
 }
 
-/// Sends `signal` to the processes in this pid namespace, except for init. Skips the members of the process group
-/// `group` whose pid is at most `last`. The caller has already signalled that group, and `last` was the newest pid at
-/// that time, so those members have received the signal.
+/// Sends `signal` to the processes in this pid namespace, except for init. Skips the members of the
+/// process group `group` whose pid is at most `last`. The caller has already signalled that group,
+/// and `last` was the newest pid at that time, so those members have received the signal.
 pub fn signal_others(group: i32, last: i32, signal: i32) {
     let directory = syscall::open(c"/proc");
     if directory < 0 {
         return;
     }
-    // The buffer stays uninitialized, because zeroing it would need `memset`, and this program has no libc.
+    // The buffer stays uninitialized, because zeroing it would need `memset`, and this program has
+    // no libc.
     let mut list = MaybeUninit::<[u64; LIST_SIZE]>::uninit();
     let start = list.as_mut_ptr().cast::<u8>();
     loop {
@@ -70,8 +72,8 @@ pub fn signal_others(group: i32, last: i32, signal: i32) {
         }
         let mut offset = 0;
         while offset < length {
-            // SAFETY: the kernel has written whole directory entries up to `length`. Each entry is aligned to eight
-            // bytes, and its name is a C string.
+            // SAFETY: the kernel has written whole directory entries up to `length`. Each entry is
+            // aligned to eight bytes, and its name is a C string.
             let (size, name) = unsafe {
                 let entry = start.add(offset);
                 (entry.add(LENGTH_OFFSET).cast::<u16>().read(), command::bytes(entry.add(NAME_OFFSET)))
@@ -87,8 +89,8 @@ pub fn signal_others(group: i32, last: i32, signal: i32) {
     syscall::close(directory);
 }
 
-/// Parses a decimal pid. Returns `None` for other text, and for 0 and 1, so that callers never signal their own process
-/// group or init.
+/// Parses a decimal pid. Returns `None` for other text, and for 0 and 1, so that callers never
+/// signal their own process group or init.
 pub fn parse_pid(text: &[u8]) -> Option<i32> {
     let mut value = 0i32;
     for &digit in text {
@@ -100,22 +102,23 @@ pub fn parse_pid(text: &[u8]) -> Option<i32> {
     (value > 1).then_some(value)
 }
 
-/// Kills all descendants of this subreaper. Works down the process tree one generation at a time, so that no
-/// surviving parent can replace a killed child.
+/// Kills all descendants of this subreaper. Works down the process tree one generation at a time,
+/// so that no surviving parent can replace a killed child.
 #[inline(never)]
 pub fn kill_descendants(command: i32) {
     loop {
-        // The buffer stays uninitialized, because zeroing it would need `memset`, and this program has no libc.
+        // The buffer stays uninitialized, because zeroing it would need `memset`, and this program
+        // has no libc.
         let mut list = MaybeUninit::<[u8; CHILDREN_SIZE]>::uninit();
         let Some(list) = syscall::read_file(c"/proc/thread-self/children", &mut list) else {
-            // The list of children is unavailable if the kernel was built without CONFIG_PROC_CHILDREN. Fall back to
-            // killing the command's process group.
+            // The list of children is unavailable if the kernel was built without
+            // CONFIG_PROC_CHILDREN. Fall back to killing the command's process group.
             syscall::signal_group(command, SIGKILL);
             return;
         };
         let mut found = false;
-        // Ignore the text after the last space: a full buffer may have cut off the last pid. The next iteration of the
-        // loop reads the list again.
+        // Ignore the text after the last space: a full buffer may have cut off the last pid. The
+        // next iteration of the loop reads the list again.
         let complete = list.rsplitn(2, |&byte| byte == b' ').nth(1).unwrap_or_default();
         for text in complete.split(|&byte| byte == b' ') {
             if let Some(pid) = parse_pid(text) {

@@ -78,7 +78,8 @@ pub fn own_pid() -> i32 {
 }
 
 pub fn close(fd: i32) {
-    // SAFETY: this program has no `OwnedFd` or similar type that relies on the descriptor staying open.
+    // SAFETY: this program has no `OwnedFd` or similar type that relies on the descriptor staying
+    // open.
     unsafe { call(number::CLOSE, [fd as usize, 0, 0, 0]) };
 }
 
@@ -99,8 +100,9 @@ pub fn copy_descriptor(fd: i32) -> Result<i32, i32> {
     if copy < 0 { Err(-copy) } else { Ok(copy) }
 }
 
-/// Writes `bytes` to `fd`. Returns the number of bytes that an error, such as a full disk, left unwritten. A closed pipe
-/// also raises SIGPIPE, which stays pending because this process blocks all signals.
+/// Writes `bytes` to `fd`. Returns the number of bytes that an error, such as a full disk, left
+/// unwritten. A closed pipe also raises SIGPIPE, which stays pending because this process blocks
+/// all signals.
 pub fn write(fd: i32, mut bytes: &[u8]) -> usize {
     while !bytes.is_empty() {
         let written = write_once(fd, bytes);
@@ -128,12 +130,13 @@ pub unsafe fn read(fd: i32, buffer: *mut u8, size: usize) -> isize {
     unsafe { call(number::READ, [fd as usize, buffer as usize, size, 0]) }
 }
 
-/// Creates a pipe with mode 0666, so that any user can reopen it through a path such as `/dev/stdout`. Returns the read
-/// end and the write end, or the errno.
+/// Creates a pipe with mode 0666, so that any user can reopen it through a path such as
+/// `/dev/stdout`. Returns the read end and the write end, or the errno.
 pub fn pipe() -> Result<(i32, i32), i32> {
     let mut ends = [0i32; 2];
     let out = &raw mut ends;
-    // SAFETY: the kernel writes two descriptors to `ends`. pipe2(2) takes the same `O_CLOEXEC` flag as open(2).
+    // SAFETY: the kernel writes two descriptors to `ends`. pipe2(2) takes the same `O_CLOEXEC` flag
+    // as open(2).
     let result = unsafe { call(number::PIPE2, [out as usize, O_CLOEXEC, 0, 0]) };
     if result < 0 {
         return Err(-result as i32);
@@ -170,12 +173,14 @@ pub fn resize_terminal(terminal: i32, rows: u16, columns: u16) {
 
 /// Makes `number` a copy of `fd` that survives exec.
 pub fn duplicate(fd: i32, number: i32) {
-    // SAFETY: this program has no `OwnedFd` or similar type that relies on the replaced descriptor staying open.
+    // SAFETY: this program has no `OwnedFd` or similar type that relies on the replaced descriptor
+    // staying open.
     unsafe { call(number::DUP3, [fd as usize, number as usize, 0, 0]) };
 }
 
-/// Maps the first `EXIT_FILE_SIZE` bytes of the exit file, where init will write the command's wait status. `fd` must
-/// be open for reading and writing, and may be closed afterwards. Returns the errno on failure.
+/// Maps the first `EXIT_FILE_SIZE` bytes of the exit file, where init will write the command's wait
+/// status. `fd` must be open for reading and writing, and may be closed afterwards. Returns the
+/// errno on failure.
 pub fn map_record(fd: i32) -> Result<*mut u64, i32> {
     let protection = PROT_READ | PROT_WRITE;
     let arguments = [0, EXIT_FILE_SIZE, protection, MAP_SHARED, fd as usize, 0];
@@ -186,8 +191,8 @@ pub fn map_record(fd: i32) -> Result<*mut u64, i32> {
     }
 }
 
-/// Returns false if a write to the mapped exit file would raise SIGBUS, as on a full copy-on-write file system. Before
-/// Linux 5.14, the kernel cannot tell, and the result is true.
+/// Returns false if a write to the mapped exit file would raise SIGBUS, as on a full copy-on-write
+/// file system. Before Linux 5.14, the kernel cannot tell, and the result is true.
 pub fn is_record_writable(record: *mut u64) -> bool {
     // SAFETY: this advice changes the content of no page.
     unsafe { call(number::MADVISE, [record as usize, EXIT_FILE_SIZE, MADV_POPULATE_WRITE, 0]) != EFAULT }
@@ -198,14 +203,15 @@ pub fn change_directory(path: &CStr) {
     unsafe { call(number::CHDIR, [path.as_ptr() as usize, 0, 0, 0]) };
 }
 
-/// Sets whether other processes of the same user can trace this process, read its memory and take its descriptors.
+/// Sets whether other processes of the same user can trace this process, read its memory and take
+/// its descriptors.
 pub fn set_dumpable(is_dumpable: bool) {
     // SAFETY: no pointer arguments.
     unsafe { call(number::PRCTL, [PR_SET_DUMPABLE, is_dumpable.into(), 0, 0]) };
 }
 
-/// Removes capabilities from the effective, permitted and inheritable sets, and thereby from the ambient set. Bit N of
-/// `dropped` stands for capability N. Returns the errno on failure.
+/// Removes capabilities from the effective, permitted and inheritable sets, and thereby from the
+/// ambient set. Bit N of `dropped` stands for capability N. Returns the errno on failure.
 pub fn drop_capabilities(dropped: u32) -> Result<(), i32> {
     let transfer = |number, halves: &mut [[u32; 3]; 2]| {
         let mut header = [CAPABILITY_VERSION_3, 0];
@@ -250,13 +256,15 @@ fn set_mask(mask: u64) {
     unsafe { call(number::RT_SIGPROCMASK, [SIG_SETMASK, mask as usize, 0, SIGNAL_SET_SIZE]) };
 }
 
-/// Dequeues one pending signal and returns its number. Returns a negative errno if no signal is pending.
+/// Dequeues one pending signal and returns its number. Returns a negative errno if no signal is
+/// pending.
 pub fn pending_signal() -> i32 {
     let all = u64::MAX;
     let all = &raw const all;
     let zero_timeout = [0u64; 2];
     let zero_timeout = &raw const zero_timeout;
-    // SAFETY: the kernel reads the 8-byte signal set and the 16-byte timeout, which is zero. The `siginfo` pointer is null.
+    // SAFETY: the kernel reads the 8-byte signal set and the 16-byte timeout, which is zero. The
+    // `siginfo` pointer is null.
     let signal =
         unsafe { call(number::RT_SIGTIMEDWAIT, [all as usize, 0, zero_timeout as usize, SIGNAL_SET_SIZE]) };
     signal as i32
@@ -267,7 +275,8 @@ pub fn signal_descriptor() -> i32 {
     let all = u64::MAX;
     let all = &raw const all;
     let new_fd = -1isize as usize;
-    // SAFETY: the kernel reads the 8-byte signal set. `SFD_CLOEXEC` has the same value as `O_CLOEXEC`.
+    // SAFETY: the kernel reads the 8-byte signal set. `SFD_CLOEXEC` has the same value as
+    // `O_CLOEXEC`.
     let fd = unsafe { call(number::SIGNALFD4, [new_fd, all as usize, SIGNAL_SET_SIZE, O_CLOEXEC]) };
     fd as i32
 }
@@ -308,7 +317,8 @@ impl PollFd {
 pub fn poll(files: &mut [PollFd], waits: bool) {
     let zero_timeout = [0u64; 2];
     let timeout = if waits { core::ptr::null() } else { &raw const zero_timeout };
-    // SAFETY: the kernel reads and writes `files`, and reads the 16-byte timeout unless its pointer is null.
+    // SAFETY: the kernel reads and writes `files`, and reads the 16-byte timeout unless its pointer
+    // is null.
     unsafe { call(number::PPOLL, [files.as_mut_ptr() as usize, files.len(), timeout as usize, 0]) };
 }
 
@@ -319,7 +329,8 @@ pub fn open(path: &CStr) -> i32 {
     (unsafe { call(number::OPENAT, [dir_fd, path.as_ptr() as usize, O_CLOEXEC, 0]) }) as i32
 }
 
-/// Reads the next entries of a directory, as `struct linux_dirent64`. Returns their length in bytes; 0 at the end.
+/// Reads the next entries of a directory, as `struct linux_dirent64`. Returns their length in
+/// bytes; 0 at the end.
 ///
 /// # Safety
 /// `buffer` has room for `size` bytes.
@@ -363,7 +374,8 @@ pub fn discard_signal(signal: i32) {
     let signal_set = &raw const signal_set;
     let zero_timeout = [0u64; 2];
     let zero_timeout = &raw const zero_timeout;
-    // SAFETY: the kernel reads the 8-byte signal set and the 16-byte timeout, which is zero. The `siginfo` pointer is null.
+    // SAFETY: the kernel reads the 8-byte signal set and the 16-byte timeout, which is zero. The
+    // `siginfo` pointer is null.
     unsafe {
         call(number::RT_SIGTIMEDWAIT, [signal_set as usize, 0, zero_timeout as usize, SIGNAL_SET_SIZE]);
     }
@@ -439,8 +451,8 @@ pub unsafe fn fexecve(fd: i32, argv: *const *const u8, environment: *const *cons
     -(unsafe { machine::call(number::EXECVEAT, arguments) }) as i32
 }
 
-/// Runs `function(argument)` in a child that has its own stack and shares this memory. Returns the child's pid once the
-/// child has called exec or exited, or a negative errno.
+/// Runs `function(argument)` in a child that has its own stack and shares this memory. Returns the
+/// child's pid once the child has called exec or exited, or a negative errno.
 ///
 /// # Safety
 /// `top` is the aligned upper end of a stack used for nothing else.

@@ -1,8 +1,10 @@
-//! The `/sys/fs/cgroup` of a container with an image, from which runtimes such as Node.js and Java read their limits.
+//! The `/sys/fs/cgroup` of a container with an image, from which runtimes such as Node.js and Java
+//! read their limits.
 //!
-//! Some runtimes read the top directory of a hierarchy, and others append their path from `/proc/self/cgroup`. Both
-//! methods find the container's cgroup, because that cgroup is the root of each mount and of a cgroup namespace. The
-//! host's user namespace owns the cgroup namespace, so the container cannot mount a writable copy.
+//! Some runtimes read the top directory of a hierarchy, and others append their path from
+//! `/proc/self/cgroup`. Both methods find the container's cgroup, because that cgroup is the root
+//! of each mount and of a cgroup namespace. The host's user namespace owns the cgroup namespace, so
+//! the container cannot mount a writable copy.
 
 use std::ffi::CStr;
 use std::os::fd::{AsFd, OwnedFd};
@@ -23,7 +25,8 @@ const MOUNT_POINT: &CStr = c"/sys/fs/cgroup";
 /// Detached mounts for the `/sys/fs/cgroup` of a container.
 pub(crate) struct CgroupView {
     top: OwnedFd,
-    /// With cgroup v1, the mounts below `top`, with directory names such as `memory` or `cpu,cpuacct`.
+    /// With cgroup v1, the mounts below `top`, with directory names such as `memory` or
+    /// `cpu,cpuacct`.
     hierarchies: Vec<(String, OwnedFd)>,
 }
 
@@ -33,8 +36,8 @@ impl CgroupView {
         Self::of_directory(path(MOUNT_POINT.to_bytes()))
     }
 
-    /// Moves this process into a new cgroup namespace, and copies the mounts of its own cgroups. The host's file system
-    /// must still be visible.
+    /// Moves this process into a new cgroup namespace, and copies the mounts of its own cgroups.
+    /// The host's file system must still be visible.
     pub fn in_new_namespace() -> io::Result<Self> {
         let table = fs::read_to_string("/proc/self/cgroup")?;
         unshare(CloneFlags::CLONE_NEWCGROUP)?;
@@ -81,8 +84,8 @@ impl CgroupView {
 
 /// Returns the directory of `cgroup`, or `None` if its hierarchy is not at `mount_point`.
 ///
-/// If the agent itself runs in a container, the mount may show only a subtree of the hierarchy. The directory is
-/// therefore the longest suffix of `cgroup` that exists.
+/// If the agent itself runs in a container, the mount may show only a subtree of the hierarchy. The
+/// directory is therefore the longest suffix of `cgroup` that exists.
 fn find_directory(mount_point: &Path, cgroup: &str) -> Option<PathBuf> {
     let suffixes = cgroup.match_indices('/').map(|(slash, _)| &cgroup[slash + 1..]).chain([""]);
     let suffixes = suffixes.filter(|suffix| !suffix.starts_with(".."));

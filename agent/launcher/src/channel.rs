@@ -1,7 +1,8 @@
 //! Messages as packets of a SOCK_SEQPACKET socket.
 //!
-//! The first byte of a packet is 0 if the message follows inline, or 1 if the message is in a memfd that is passed as
-//! the first descriptor. The memfd is needed because a command with its environment may not fit into one packet.
+//! The first byte of a packet is 0 if the message follows inline, or 1 if the message is in a memfd
+//! that is passed as the first descriptor. The memfd is needed because a command with its
+//! environment may not fit into one packet.
 
 use std::fs::File;
 use std::io;
@@ -12,10 +13,12 @@ use mezzo_agent_sys::{receive_packet, sealed_memfd, send_packet};
 use nix::fcntl::{FcntlArg, SealFlag, fcntl};
 use prost::Message;
 
-/// Maximum size of a message. It leaves room for the 6 MiB of arguments and variables that the kernel accepts.
+/// Maximum size of a message. It leaves room for the 6 MiB of arguments and variables that the
+/// kernel accepts.
 pub const MAX_MESSAGE: usize = 16 << 20;
 
-/// Maximum size of a message that is sent in the packet itself instead of a memfd; well below any socket buffer size.
+/// Maximum size of a message that is sent in the packet itself instead of a memfd; well below any
+/// socket buffer size.
 const MAX_INLINE: usize = 32 * 1024;
 
 /// Buffer that holds any valid packet.
@@ -128,8 +131,8 @@ pub fn parse_packet<M: Message + Default>(
 }
 
 fn read_memfd(file: File) -> Result<Vec<u8>, ReceiveError> {
-    // Accept only a sealed memfd. Any other file could change during the read, or block like a file on a network file
-    // system.
+    // Accept only a sealed memfd. Any other file could change during the read, or block like a file
+    // on a network file system.
     let seals = fcntl(&file, FcntlArg::F_GET_SEALS).map(SealFlag::from_bits_retain);
     let needed = SealFlag::F_SEAL_SHRINK | SealFlag::F_SEAL_WRITE;
     if !seals.is_ok_and(|seals| seals.contains(needed)) {

@@ -27,15 +27,17 @@ use crate::{file_systems, nested_namespace, rootfs, secrets};
 /// File mode mask of a command: by default, only the owner can write the files that it creates.
 const UMASK: Mode = Mode::S_IWGRP.union(Mode::S_IWOTH);
 
-/// Time after which the kernel kills a process that enters a container and has not executed `mezzo-init` yet.
+/// Time after which the kernel kills a process that enters a container and has not executed
+/// `mezzo-init` yet.
 ///
-/// Until its exec, the process holds a copy of the launcher's memory, which is not charged to the task. The task can
-/// stop the process with SIGSTOP, so without this timeout it could accumulate one copy per check. Entering takes about
-/// a millisecond; the timeout is much longer because a task's CPU limit may throttle the process.
+/// Until its exec, the process holds a copy of the launcher's memory, which is not charged to the
+/// task. The task can stop the process with SIGSTOP, so without this timeout it could accumulate
+/// one copy per check. Entering takes about a millisecond; the timeout is much longer because a
+/// task's CPU limit may throttle the process.
 ///
-/// The timeout does not help in two cases. A task that may mount a FUSE file system in its sandbox can delay the kill
-/// until the task ends. A task in the host's PID namespace can send SIGSTOP to another task that is starting as the
-/// same user, and the start of a task has no such timeout.
+/// The timeout does not help in two cases. A task that may mount a FUSE file system in its sandbox
+/// can delay the kill until the task ends. A task in the host's PID namespace can send SIGSTOP to
+/// another task that is starting as the same user, and the start of a task has no such timeout.
 const ENTER_TIMEOUT_SECONDS: u16 = 5;
 
 /// Launcher state that every child needs.
@@ -45,8 +47,8 @@ pub(crate) struct ChildContext {
     pub init: OwnedFd,
     /// Soft and hard limit of open files for commands that request no such limit.
     pub open_files: (rlim_t, rlim_t),
-    /// True if the launcher has a negative OOM score adjustment. Its children must then reset the adjustment, so that
-    /// containers do not inherit it.
+    /// True if the launcher has a negative OOM score adjustment. Its children must then reset the
+    /// adjustment, so that containers do not inherit it.
     pub oom_protected: bool,
 }
 
@@ -62,7 +64,8 @@ pub(crate) fn start(
     fork(Parent::Caller, clone_flags(plan.spec.namespaces()), KeptFds::only(&keep), child)
 }
 
-/// Returns the namespaces to create at the fork. The process creates its mount namespace later, in [`prepare`].
+/// Returns the namespaces to create at the fork. The process creates its mount namespace later, in
+/// [`prepare`].
 pub(crate) fn clone_flags(namespaces: Namespaces) -> CloneFlags {
     let mut flags = CloneFlags::empty();
     flags.set(CloneFlags::CLONE_NEWPID, namespaces.pid);
@@ -71,8 +74,9 @@ pub(crate) fn clone_flags(namespaces: Namespaces) -> CloneFlags {
     flags
 }
 
-/// Sets up the container and executes `mezzo-init`. Runs in the forked child, which is already in the new namespaces
-/// that [`clone_flags`] selects. Returns only after a failure, which it writes to the pipe `status`.
+/// Sets up the container and executes `mezzo-init`. Runs in the forked child, which is already in
+/// the new namespaces that [`clone_flags`] selects. Returns only after a failure, which it writes
+/// to the pipe `status`.
 pub(crate) fn run(plan: &ExecPlan, child_context: &ChildContext, status: BorrowedFd<'_>) -> i32 {
     let proc_socket = match prepare(plan, child_context, status) {
         Ok(socket) => socket,
@@ -104,12 +108,13 @@ pub(crate) fn report(status: BorrowedFd<'_>, failure: Failure) {
     let _ = write(status, &failure_record(&failure));
 }
 
-/// Sets up the container's first process before it executes `mezzo-init`. All signals stay blocked meanwhile, so that
-/// `mezzo-init` receives them later. The signal dispositions are still those of the launcher.
+/// Sets up the container's first process before it executes `mezzo-init`. All signals stay blocked
+/// meanwhile, so that `mezzo-init` receives them later. The signal dispositions are still those of
+/// the launcher.
 ///
-/// The order of the steps matters. The process joins its cgroups first, so that the container's limits apply to all
-/// later work. Mounts need root. The user and group ids change last, because that gives up the privileges that the
-/// earlier steps need.
+/// The order of the steps matters. The process joins its cgroups first, so that the container's
+/// limits apply to all later work. Mounts need root. The user and group ids change last, because
+/// that gives up the privileges that the earlier steps need.
 ///
 /// Returns the socket for [`PROC_FD`] if the command gets a nested pid namespace.
 fn prepare(
@@ -126,8 +131,9 @@ fn prepare(
         .then(|| nested_namespace::create(spec, files.pid_namespace.as_ref(), status));
     let proc_socket =
         proc_socket.transpose().map_err(|error| Failure::new(Step::Fork, errno_of(&error)))?;
-    // Enter the sandbox before `unshare`, which carries the working directory over into the new mount namespace.
-    // Afterwards it would be too late, because the descriptor refers to the mount in the host's namespace.
+    // Enter the sandbox before `unshare`, which carries the working directory over into the new
+    // mount namespace. Afterwards it would be too late, because the descriptor refers to the mount
+    // in the host's namespace.
     fchdir(&files.directory).map_err(failed_at(Step::Directory))?;
     if spec.mount_namespace {
         unshare(CloneFlags::CLONE_NEWNS).map_err(failed_at(Step::Mounts))?;
@@ -164,8 +170,9 @@ fn prepare(
     Ok(proc_socket)
 }
 
-/// Tells the agent that the container is ready for its isolators, and waits for the agent's reply that they have
-/// finished. Fails if the agent exits meanwhile, so that the command does not start without isolation.
+/// Tells the agent that the container is ready for its isolators, and waits for the agent's reply
+/// that they have finished. Fails if the agent exits meanwhile, so that the command does not start
+/// without isolation.
 fn pause(socket: &OwnedFd) -> Result<(), Errno> {
     write(socket, &[0])?;
     match read(socket, &mut [0])? {
@@ -205,23 +212,25 @@ pub(crate) fn errno_of(error: &io::Error) -> Errno {
     error.raw_os_error().map_or(Errno::UnknownErrno, Errno::from_raw)
 }
 
-/// Starts a command, such as a health check, in a running container. Runs in a temporary child of the launcher, which
-/// joins the container's cgroups and namespaces and forks the command's process there. Returns the exit code of the
-/// temporary child. Reports failures on the socket `plan.report`.
+/// Starts a command, such as a health check, in a running container. Runs in a temporary child of
+/// the launcher, which joins the container's cgroups and namespaces and forks the command's process
+/// there. Returns the exit code of the temporary child. Reports failures on the socket
+/// `plan.report`.
 pub(crate) fn enter(plan: &EnterPlan, child_context: &ChildContext) -> i32 {
     let enter_failure = |error: io::Error| Failure::new(Step::Enter, errno_of(&error));
     let try_enter = || -> Result<i32, Failure> {
         kill_unless_exec_within(ENTER_TIMEOUT_SECONDS).map_err(enter_failure)?;
         join_cgroups(&plan.cgroup_procs)?;
-        // The container's process could exit, and its pid be reused, while its `/proc` directory is read below. That is
-        // harmless: `fork_into_namespaces` uses the pidfd and would then fail, so data of the wrong process is never
-        // used for a command.
+        // The container's process could exit, and its pid be reused, while its `/proc` directory is
+        // read below. That is harmless: `fork_into_namespaces` uses the pidfd and would then fail,
+        // so data of the wrong process is never used for a command.
         let proc_dir = proc_directory(plan.pidfd.as_fd()).map_err(enter_failure)?;
-        // Use the container's OOM score. Otherwise a task could allocate its memory in a health check to evade the OOM
-        // killer.
+        // Use the container's OOM score. Otherwise a task could allocate its memory in a health
+        // check to evade the OOM killer.
         set_oom_score(child_context, oom_score_of(&proc_dir).map_err(enter_failure)?)?;
-        // Merge the environment variables here, where the task's cgroup limits apply. A task can have more than 100,000
-        // variables, and the launcher's only thread must not spend its time on them for each check.
+        // Merge the environment variables here, where the task's cgroup limits apply. A task can
+        // have more than 100,000 variables, and the launcher's only thread must not spend its time
+        // on them for each check.
         let inherited;
         let base: &[u8] = match &plan.base_environment {
             BaseEnvironment::Empty => &[],
@@ -246,40 +255,43 @@ pub(crate) fn enter(plan: &EnterPlan, child_context: &ChildContext) -> i32 {
     }
 }
 
-/// Returns the OOM score adjustment of the process with this directory in `/proc`, or 0 if it is negative.
+/// Returns the OOM score adjustment of the process with this directory in `/proc`, or 0 if it is
+/// negative.
 fn oom_score_of(proc_dir: &Path) -> io::Result<u32> {
     Ok(std::fs::read_to_string(proc_dir.join("oom_score_adj"))?.trim().parse().unwrap_or(0))
 }
 
-/// Sets up and executes an additional command, such as a health check. Runs in a process that has already joined the
-/// container's namespaces.
+/// Sets up and executes an additional command, such as a health check. Runs in a process that has
+/// already joined the container's namespaces.
 fn run_in_namespaces(
     plan: &EnterPlan,
     environment: &[CString],
     child_context: &ChildContext,
 ) -> i32 {
     let set_up = || {
-        // Start the kill timer again, because a fork inherits no timers. Do so first: once this process has switched to
-        // the task's user or user namespace, the task can stop it with SIGSTOP.
+        // Start the kill timer again, because a fork inherits no timers. Do so first: once this
+        // process has switched to the task's user or user namespace, the task can stop it with
+        // SIGSTOP.
         kill_unless_exec_within(ENTER_TIMEOUT_SECONDS)
             .map_err(|error| Failure::new(Step::Enter, errno_of(&error)))?;
-        // Leave the launcher's process group. A group spans PID namespaces, so a task that takes over `mezzo-check`
-        // could otherwise signal the checks of other tasks.
+        // Leave the launcher's process group. A group spans PID namespaces, so a task that takes
+        // over `mezzo-check` could otherwise signal the checks of other tasks.
         setsid().map_err(|errno| Failure::new(Step::Session, errno))?;
         set_open_files_and_umask(child_context)?;
         let enter_sandbox = || {
             chdir(plan.directory.as_c_str()).map_err(|errno| Failure::new(Step::Directory, errno))
         };
-        // Without a user namespace, change to the sandbox directory while still root, because the task's user may lack
-        // access to its parent directories. A container with a user namespace has an image, so the task controls where
-        // the path leads. In that case, switch to the task's user first, so that the path is not resolved as root.
+        // Without a user namespace, change to the sandbox directory while still root, because the
+        // task's user may lack access to its parent directories. A container with a user namespace
+        // has an image, so the task controls where the path leads. In that case, switch to the
+        // task's user first, so that the path is not resolved as root.
         if !plan.user_namespace {
             enter_sandbox()?;
         }
         plan.credentials().apply()?;
-        // Make this process non-dumpable. Changing the user has just reset the dumpable flag to the sysctl
-        // `fs.suid_dumpable`. If that sysctl is 1, the task could read this process's memory, which is a copy of the
-        // launcher's.
+        // Make this process non-dumpable. Changing the user has just reset the dumpable flag to the
+        // sysctl `fs.suid_dumpable`. If that sysctl is 1, the task could read this process's
+        // memory, which is a copy of the launcher's.
         set_dumpable(false).map_err(|errno| Failure::new(Step::Uid, errno))?;
         if plan.user_namespace { enter_sandbox() } else { Ok(()) }
     };
@@ -287,11 +299,12 @@ fn run_in_namespaces(
         report(plan.report.as_fd(), failure);
         return 255;
     }
-    // Open the output file only after switching to the task's user. The task can replace that file, and could otherwise
-    // make root open a file that the task may not write.
+    // Open the output file only after switching to the task's user. The task can replace that file,
+    // and could otherwise make root open a file that the task may not write.
     let opened = open_for_append(&plan.output);
     if !plan.working_directory.is_empty() {
-        // Ignore a failure: if the task has removed its working directory, the command runs in the sandbox instead.
+        // Ignore a failure: if the task has removed its working directory, the command runs in the
+        // sandbox instead.
         let _ = chdir(plan.working_directory.as_c_str());
     }
     let output = opened.as_ref().map_or(plan.stdin.as_fd(), AsFd::as_fd);

@@ -57,7 +57,8 @@ type Callback<T> = Box<dyn FnOnce(Outcome<T>) + Send>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LauncherInfo {
     pub pid: i32,
-    /// Version of the format in which the launcher passes its state to the new binary during an in-place upgrade.
+    /// Version of the format in which the launcher passes its state to the new binary during an
+    /// in-place upgrade.
     pub format: u32,
 }
 
@@ -82,8 +83,8 @@ type Calls = Arc<Mutex<Option<HashMap<u64, PendingCall>>>>;
 
 /// A connection to the launcher. A dedicated thread reads replies and events.
 ///
-/// Any thread may make calls. Unless its documentation says otherwise, a call blocks until the launcher replies.
-/// That takes well below a millisecond, plus a fork for a launch.
+/// Any thread may make calls. Unless its documentation says otherwise, a call blocks until the
+/// launcher replies. That takes well below a millisecond, plus a fork for a launch.
 pub struct LauncherClient {
     socket: Arc<OwnedFd>,
     /// Serialises sends from different threads.
@@ -94,8 +95,8 @@ pub struct LauncherClient {
 }
 
 impl LauncherClient {
-    /// Connects to the launcher. `on_event` runs on the reader thread, in the launcher's order, and must not block or
-    /// call this client. The last event is [`Event::Disconnected`].
+    /// Connects to the launcher. `on_event` runs on the reader thread, in the launcher's order, and
+    /// must not block or call this client. The last event is [`Event::Disconnected`].
     pub fn connect(
         path: &Path,
         on_event: impl FnMut(Event) + Send + 'static,
@@ -126,15 +127,17 @@ impl LauncherClient {
         })
     }
 
-    /// Starts a container and returns the pid of its first process. The outcome is reported by [`Event::Started`] or
-    /// [`Event::LaunchFailed`], possibly before this returns. After an error nothing was started and no event follows,
-    /// unless the error is [uncertain](ClientError::is_uncertain).
+    /// Starts a container and returns the pid of its first process. The outcome is reported by
+    /// [`Event::Started`] or [`Event::LaunchFailed`], possibly before this returns. After an error
+    /// nothing was started and no event follows, unless the error is
+    /// [uncertain](ClientError::is_uncertain).
     pub fn launch(&self, spec: ProcessSpec, files: &LaunchFiles<BorrowedFd<'_>>) -> Outcome<i32> {
         wait(|callback| self.launch_then(spec, files, callback))
     }
 
-    /// Works like [`launch`](Self::launch), but does not wait. `done` runs on the reader thread, or immediately
-    /// if the request cannot be sent. The caller may close the descriptors as soon as this function returns.
+    /// Works like [`launch`](Self::launch), but does not wait. `done` runs on the reader thread, or
+    /// immediately if the request cannot be sent. The caller may close the descriptors as soon as
+    /// this function returns.
     pub fn launch_then(
         &self,
         mut spec: ProcessSpec,
@@ -145,8 +148,8 @@ impl LauncherClient {
         self.request(Call::Launch(spec), &files.descriptors(), PendingCall::Done(Box::new(done)));
     }
 
-    /// Runs a command in an existing container. Returns once the launcher has accepted the request. The outcome is
-    /// reported on the request's socket.
+    /// Runs a command in an existing container. Returns once the launcher has accepted the request.
+    /// The outcome is reported on the request's socket.
     pub fn enter(&self, enter: &EnterSpec<'_>) -> Outcome<()> {
         wait(|callback| {
             self.request(enter.call(), &enter.descriptors(), PendingCall::Done(callback));
@@ -154,7 +157,8 @@ impl LauncherClient {
         .map(|_| ())
     }
 
-    /// Lists the containers, ordered by id. An ended container stays in the list until `forget` is called for it.
+    /// Lists the containers, ordered by id. An ended container stays in the list until `forget` is
+    /// called for it.
     pub fn list(&self) -> Outcome<Vec<Container>> {
         wait(|callback| {
             self.request(Call::List(Empty {}), &[], PendingCall::Listing(Vec::new(), callback));
@@ -172,14 +176,15 @@ impl LauncherClient {
         self.request(call, &[], PendingCall::Done(Box::new(drop)));
     }
 
-    /// Sends a signal to the container's first process. That process forwards every signal except SIGKILL and SIGSTOP
-    /// to the command's process group.
+    /// Sends a signal to the container's first process. That process forwards every signal except
+    /// SIGKILL and SIGSTOP to the command's process group.
     pub fn signal(&self, container: &str, signal: i32) -> Outcome<()> {
         self.call_and_wait(Call::Signal(container_call(container, signal)))
     }
 
-    /// Kills the container's first process. If the container has a pid namespace, the kernel then kills all its other
-    /// processes. Otherwise they survive, and the caller must kill them through the container's cgroup.
+    /// Kills the container's first process. If the container has a pid namespace, the kernel then
+    /// kills all its other processes. Otherwise they survive, and the caller must kill them through
+    /// the container's cgroup.
     pub fn kill(&self, container: &str) -> Outcome<()> {
         self.call_and_wait(Call::Kill(container_call(container, 0)))
     }
@@ -189,16 +194,17 @@ impl LauncherClient {
         wait(|callback| self.request(Call::Hello(Empty {}), &[], PendingCall::Hello(callback)))
     }
 
-    /// Upgrades the launcher in place by making it exec `program`. The new launcher inherits all connections and
-    /// containers, and replies to this call. If the call is refused, the old launcher keeps running.
-    /// [`Launcher::upgrade`](crate::Launcher::upgrade) also checks beforehand that `program` is compatible.
+    /// Upgrades the launcher in place by making it exec `program`. The new launcher inherits all
+    /// connections and containers, and replies to this call. If the call is refused, the old
+    /// launcher keeps running. [`Launcher::upgrade`](crate::Launcher::upgrade) also checks
+    /// beforehand that `program` is compatible.
     pub fn upgrade(&self, program: BorrowedFd<'_>) -> Outcome<()> {
         let call = Call::Upgrade(Empty {});
         wait(|callback| self.request(call, &[program], PendingCall::Done(callback))).map(|_| ())
     }
 
-    /// Makes the launcher keep `socket` open until the launcher exits or a later call replaces the socket. This stops
-    /// other processes from taking the agent's port while the agent is down.
+    /// Makes the launcher keep `socket` open until the launcher exits or a later call replaces the
+    /// socket. This stops other processes from taking the agent's port while the agent is down.
     pub fn hold_port(&self, socket: BorrowedFd<'_>) -> Outcome<()> {
         let call = Call::HoldPort(Empty {});
         wait(|callback| self.request(call, &[socket], PendingCall::Done(callback))).map(|_| ())
@@ -219,7 +225,8 @@ impl LauncherClient {
         self.call_and_wait(Call::Shutdown(Empty {}))
     }
 
-    /// Returns `false` once the connection is gone. That happens before [`Event::Disconnected`] is delivered.
+    /// Returns `false` once the connection is gone. That happens before [`Event::Disconnected`] is
+    /// delivered.
     pub fn is_connected(&self) -> bool {
         self.calls.lock().is_some()
     }
@@ -235,8 +242,8 @@ impl LauncherClient {
                 calls.insert(sequence, pending);
             }
             None => {
-                // The connection is closed, so fail the call here. The call was never added to `calls`, so the reader
-                // thread cannot fail it a second time.
+                // The connection is closed, so fail the call here. The call was never added to
+                // `calls`, so the reader thread cannot fail it a second time.
                 return pending.fail(ClientError::Disconnected);
             }
         }
@@ -246,8 +253,8 @@ impl LauncherClient {
             send_message(self.socket.as_fd(), &request, descriptors)
         };
         if let Err(error) = sent {
-            // If the connection was lost meanwhile, the reader thread may already have removed this call and reported
-            // the error. Report the error only if the call is still registered.
+            // If the connection was lost meanwhile, the reader thread may already have removed this
+            // call and reported the error. Report the error only if the call is still registered.
             let pending = self.calls.lock().as_mut().and_then(|calls| calls.remove(&sequence));
             if let Some(pending) = pending {
                 pending.fail(match error.kind() {
@@ -263,10 +270,12 @@ impl LauncherClient {
 
 impl Drop for LauncherClient {
     fn drop(&mut self) {
-        // Wakes the reader thread, which then exits. This fails only if the peer has already closed the socket.
+        // Wakes the reader thread, which then exits. This fails only if the peer has already closed
+        // the socket.
         let _ = shutdown(self.socket.as_raw_fd(), Shutdown::Both);
         if let Some(reader) = self.reader.take() {
-            // If a callback drops the client, this code runs on the reader thread, which must not join itself.
+            // If a callback drops the client, this code runs on the reader thread, which must not
+            // join itself.
             if reader.thread().id() != thread::current().id() {
                 let _ = reader.join();
             }

@@ -16,9 +16,9 @@ use crate::launch::c_string;
 use crate::request_error::RequestError;
 use crate::terminals::replace_host_terminals;
 
-/// Host-wide parts of `/proc`, which are made read-only because root could change them without any capability. The list
-/// includes `/proc/pressure`, where any user can set triggers: a process with thousands of triggers takes minutes to
-/// exit after SIGKILL.
+/// Host-wide parts of `/proc`, which are made read-only because root could change them without any
+/// capability. The list includes `/proc/pressure`, where any user can set triggers: a process with
+/// thousands of triggers takes minutes to exit after SIGKILL.
 const HOST_WIDE_PROC_PATHS: &[&CStr] = &[
     c"/proc/sys",
     c"/proc/sysrq-trigger",
@@ -67,7 +67,8 @@ impl ConfinementPlan {
         })
     }
 
-    /// Applies the plan. Must run in the container's mount namespace, with the sandbox as working directory.
+    /// Applies the plan. Must run in the container's mount namespace, with the sandbox as working
+    /// directory.
     pub fn apply(&self) -> io::Result<()> {
         for path in &self.read_only {
             ignore_missing(forbid(path, MountRestriction::Writing))?;
@@ -77,9 +78,9 @@ impl ConfinementPlan {
         self.hide_directories()
     }
 
-    /// Hides all sandboxes by mounting a ramfs over their top directory, then mounts the container's own sandbox at its
-    /// path again. The other directories to hide are covered with bind mounts from the same ramfs, which is cheaper
-    /// than creating more file systems.
+    /// Hides all sandboxes by mounting a ramfs over their top directory, then mounts the
+    /// container's own sandbox at its path again. The other directories to hide are covered with
+    /// bind mounts from the same ramfs, which is cheaper than creating more file systems.
     fn hide_directories(&self) -> io::Result<()> {
         let volumes = self.volumes.iter().map(|path| copy_directory_mount(path));
         let volumes = volumes.collect::<io::Result<Vec<_>>>()?;
@@ -93,13 +94,14 @@ impl ConfinementPlan {
         let covers = (0..).zip(&self.hidden).map(|(number, path)| self.make_cover(number, path));
         let covers = covers.collect::<io::Result<Vec<_>>>()?;
         forbid(&self.sandboxes, MountRestriction::Writing)?;
-        // The working directory is still the covered sandbox. A detached copy would cost a temporary mount namespace.
+        // The working directory is still the covered sandbox. A detached copy would cost a
+        // temporary mount namespace.
         mount(Some(c"."), self.sandbox.as_c_str(), NONE, MsFlags::MS_BIND | MsFlags::MS_REC, NONE)?;
         chdir(self.sandbox.as_c_str())?;
         forbid(c".", MountRestriction::Privileges)?;
         for (path, cover) in self.hidden.iter().zip(&covers) {
-            // Hide the path by bind-mounting a directory of the ramfs over it. The bind mount inherits the read-only
-            // flag of the ramfs mount.
+            // Hide the path by bind-mounting a directory of the ramfs over it. The bind mount
+            // inherits the read-only flag of the ramfs mount.
             let covered = match mount(
                 Some(cover.as_deref().unwrap_or(&empty)),
                 path.as_c_str(),
@@ -119,8 +121,9 @@ impl ConfinementPlan {
         Ok(())
     }
 
-    /// Creates the directory that will be mounted over `hidden` to hide it. The directory holds only mount points for
-    /// the container's volumes below `hidden`. Returns `None` if there is no such volume.
+    /// Creates the directory that will be mounted over `hidden` to hide it. The directory holds
+    /// only mount points for the container's volumes below `hidden`. Returns `None` if there is no
+    /// such volume.
     fn make_cover(&self, number: usize, hidden: &CStr) -> io::Result<Option<Vec<u8>>> {
         let suffixes = self.volumes.iter();
         let mut suffixes =
@@ -143,12 +146,14 @@ pub(crate) fn protect_proc() -> io::Result<()> {
     })
 }
 
-/// Returns the suffix of `path` after `top`: empty for `top` itself, `None` for a path outside of `top`.
+/// Returns the suffix of `path` after `top`: empty for `top` itself, `None` for a path outside of
+/// `top`.
 fn path_below<'a>(top: &[u8], path: &'a [u8]) -> Option<&'a [u8]> {
     path.strip_prefix(top).filter(|suffix| suffix.is_empty() || suffix.starts_with(b"/"))
 }
 
-/// Creates the directory whose path is `top` followed by `suffix`, and its missing parents. `top` must exist.
+/// Creates the directory whose path is `top` followed by `suffix`, and its missing parents. `top`
+/// must exist.
 fn create_dirs(top: &[u8], suffix: &[u8]) -> io::Result<()> {
     let path = [top, suffix].concat();
     let ends = (top.len() + 1..path.len()).filter(|&end| path[end] == b'/');

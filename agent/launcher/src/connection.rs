@@ -6,8 +6,8 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use mezzo_agent_sys::send_packet;
 
-/// Maximum bytes queued for a client. A slower client is disconnected; it catches up by reconnecting and listing the
-/// containers.
+/// Maximum bytes queued for a client. A slower client is disconnected; it catches up by
+/// reconnecting and listing the containers.
 const MAX_QUEUED_BYTES: usize = 4 * 1024 * 1024;
 
 /// The connection must be closed: the client reads too slowly, or has disconnected.
@@ -30,7 +30,8 @@ impl Connection {
     /// Restores a connection and its queue after an upgrade.
     pub fn restore(socket: OwnedFd, queue: Vec<Vec<u8>>) -> Connection {
         let queued_bytes = queue.iter().map(Vec::len).sum();
-        // The saved state does not say whether the client has sent a request, so assume that it has.
+        // The saved state does not say whether the client has sent a request, so assume that it
+        // has.
         Connection { socket, queue: queue.into(), queued_bytes, has_sent_request: true }
     }
 

@@ -7,10 +7,11 @@ use crate::wire::{Body, Record, State};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Container {
     pub id: String,
-    /// Pid of `mezzo-init` in the launcher's pid namespace. May be reused after the container has ended.
+    /// Pid of `mezzo-init` in the launcher's pid namespace. May be reused after the container has
+    /// ended.
     pub pid: i32,
-    /// Start time of the process in clock ticks since boot. With the pid and the boot id, it identifies the process
-    /// uniquely.
+    /// Start time of the process in clock ticks since boot. With the pid and the boot id, it
+    /// identifies the process uniquely.
     pub start_time_ticks: u64,
     pub state: ContainerState,
 }
@@ -33,8 +34,8 @@ pub enum ContainerState {
     Exited {
         /// Raw status of wait(2).
         status: i32,
-        /// `true` if the status is the command's. Otherwise it is the status of `mezzo-init`, which was killed before
-        /// it could write the exit file.
+        /// `true` if the status is the command's. Otherwise it is the status of `mezzo-init`, which
+        /// was killed before it could write the exit file.
         recorded: bool,
     },
 }
@@ -46,15 +47,16 @@ impl ContainerState {
     }
 }
 
-/// An event that is sent to all connected clients. Each container has either `Started` and `Exited`, or only
-/// `LaunchFailed`. Missed events are not replayed; list the containers instead.
+/// An event that is sent to all connected clients. Each container has either `Started` and
+/// `Exited`, or only `LaunchFailed`. Missed events are not replayed; list the containers instead.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// The command has started: its exec succeeded.
     Started { container: String, pid: i32, start_time_ticks: u64 },
     /// The command was not executed; no process is left.
     LaunchFailed { container: String, failure: Failure },
-    /// The command has ended. If the container has a pid namespace, all its other processes have ended too.
+    /// The command has ended. If the container has a pid namespace, all its other processes have
+    /// ended too.
     Exited {
         container: String,
         /// Raw status of wait(2).
@@ -94,7 +96,8 @@ impl From<&Container> for Record {
     }
 }
 
-/// Converts a wire record. Returns `None` if the record has a state that only a newer launcher knows.
+/// Converts a wire record. Returns `None` if the record has a state that only a newer launcher
+/// knows.
 pub(crate) fn container_of(record: Record) -> Option<Container> {
     let state = match record.state() {
         State::Unspecified => return None,

@@ -1,9 +1,11 @@
-//! The context of a container's command: its user, capabilities, system call filter and environment.
+//! The context of a container's command: its user, capabilities, system call filter and
+//! environment.
 //!
-//! Commands that join the container later, such as health checks, run in the same context. The launcher remembers it
-//! from the launch, and passes it to the new binary in memory during an upgrade. The context cannot be read from the
-//! container's processes, because a task may change their settings. The agent keeps a copy in a file, but without the
-//! environment, which may contain secrets.
+//! Commands that join the container later, such as health checks, run in the same context. The
+//! launcher remembers it from the launch, and passes it to the new binary in memory during an
+//! upgrade. The context cannot be read from the container's processes, because a task may change
+//! their settings. The agent keeps a copy in a file, but without the environment, which may contain
+//! secrets.
 
 use mezzo_agent_container::{ProcessSpec, ResourceLimit};
 use prost::bytes::Bytes;
@@ -11,11 +13,12 @@ use prost::bytes::Bytes;
 use crate::launch::ExecPlan;
 use crate::wire::EnterCall;
 
-/// The settings that a container's command was launched with. Later versions read this message from files and during
-/// upgrades, so never change or reuse a protobuf tag.
+/// The settings that a container's command was launched with. Later versions read this message from
+/// files and during upgrades, so never change or reuse a protobuf tag.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct CommandContext {
-    /// User id as the host sees it, even if the container has a user namespace. The same holds for `gid` and `groups`.
+    /// User id as the host sees it, even if the container has a user namespace. The same holds for
+    /// `gid` and `groups`.
     #[prost(uint32, tag = "1")]
     pub uid: u32,
     #[prost(uint32, tag = "2")]
@@ -25,12 +28,13 @@ pub struct CommandContext {
     /// Capability bounding set: bit N for capability N.
     #[prost(uint64, tag = "4")]
     pub capabilities: u64,
-    /// The seccomp filter; empty if there is none. Containers with the same filter share this buffer.
+    /// The seccomp filter; empty if there is none. Containers with the same filter share this
+    /// buffer.
     #[prost(bytes = "bytes", tag = "5")]
     pub system_calls: Bytes,
-    /// The environment as `NAME=value` entries, each followed by a zero byte. The launcher may clear this field in its
-    /// stored context to save memory. Checks that use the stored context then inherit the environment of the
-    /// container's first process.
+    /// The environment as `NAME=value` entries, each followed by a zero byte. The launcher may
+    /// clear this field in its stored context to save memory. Checks that use the stored context
+    /// then inherit the environment of the container's first process.
     #[prost(bytes = "vec", tag = "6")]
     pub environment: Vec<u8>,
     #[prost(bool, tag = "7")]
@@ -89,15 +93,16 @@ impl CommandContext {
             + self.working_directory.len()
     }
 
-    /// Copies the container's user, restrictions and environment into a request to run a command in that container. The
-    /// request's own environment variables take precedence.
+    /// Copies the container's user, restrictions and environment into a request to run a command in
+    /// that container. The request's own environment variables take precedence.
     pub(crate) fn apply(&self, call: &mut EnterCall) {
         self.apply_without_environment(call);
         let variables = self.environment.split(|&byte| byte == 0).filter(|text| !text.is_empty());
         call.environment.splice(0..0, variables.map(<[u8]>::to_vec));
     }
 
-    /// Copies the container's user and restrictions into a request to run a command in that container.
+    /// Copies the container's user and restrictions into a request to run a command in that
+    /// container.
     pub(crate) fn apply_without_environment(&self, call: &mut EnterCall) {
         call.uid = self.uid;
         call.gid = self.gid;

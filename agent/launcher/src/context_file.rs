@@ -1,7 +1,8 @@
-//! The file that holds a container's [`CommandContext`]. The agent uses the file to run a check if the launcher has not
-//! stored the context.
+//! The file that holds a container's [`CommandContext`]. The agent uses the file to run a check if
+//! the launcher has not stored the context.
 //!
-//! The context is not part of the exit file, because a process of the container maps that file for writing.
+//! The context is not part of the exit file, because a process of the container maps that file for
+//! writing.
 
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, Write};
@@ -13,12 +14,13 @@ use prost::Message;
 
 use crate::context::CommandContext;
 
-/// Maximum size of a context file in bytes: enough for the largest seccomp filter (32 KiB) and thousands of groups. The
-/// limit is needed because an image chooses its groups and working directory, and could fill the disk.
+/// Maximum size of a context file in bytes: enough for the largest seccomp filter (32 KiB) and
+/// thousands of groups. The limit is needed because an image chooses its groups and working
+/// directory, and could fill the disk.
 const MAX_CONTEXT_FILE: usize = 64 * 1024;
 
-/// Writes the context of a container that is about to be launched. Omits the environment, which may contain secrets.
-/// Creates the file's directory if necessary.
+/// Writes the context of a container that is about to be launched. Omits the environment, which may
+/// contain secrets. Creates the file's directory if necessary.
 pub fn write_context_file(path: &Path, spec: &ProcessSpec) -> io::Result<()> {
     let bytes = CommandContext::without_environment(spec).encode_to_vec();
     if bytes.len() > MAX_CONTEXT_FILE {

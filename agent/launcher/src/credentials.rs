@@ -1,7 +1,7 @@
 //! Turns a child of the launcher from root into the user of a container.
 //!
-//! The first process of a container and its health checks go through the same steps, so that a check has no more
-//! privileges than its task.
+//! The first process of a container and its health checks go through the same steps, so that a
+//! check has no more privileges than its task.
 
 use std::os::fd::BorrowedFd;
 
@@ -22,10 +22,11 @@ use crate::protocol::CAP_KILL;
 /// The bit of `CAP_SETUID` in a capability set.
 const CAP_SETUID: u64 = 1 << 7;
 
-/// Returns whether init needs `CAP_KILL` in addition to the capabilities of its command. Without that capability, init
-/// cannot signal a command that has changed its user.
+/// Returns whether init needs `CAP_KILL` in addition to the capabilities of its command. Without
+/// that capability, init cannot signal a command that has changed its user.
 ///
-/// Setuid programs count only in an image. A task must not be able to signal the host's setuid programs through init.
+/// Setuid programs count only in an image. A task must not be able to signal the host's setuid
+/// programs through init.
 pub(crate) fn init_needs_kill(spec: &ProcessSpec) -> bool {
     if spec.uid == if spec.user_namespace { HOST_ID_OF_ROOT } else { 0 } {
         return spec.capabilities() & CAP_KILL == 0;
@@ -41,7 +42,8 @@ pub(crate) struct Credentials<'a> {
     pub uid: u32,
     pub gid: u32,
     pub groups: &'a [u32],
-    /// The user namespace to enter, given as a namespace descriptor or as the pidfd of a process in that namespace.
+    /// The user namespace to enter, given as a namespace descriptor or as the pidfd of a process in
+    /// that namespace.
     pub user_namespace: Option<BorrowedFd<'a>>,
     pub rlimits: &'a [ResourceLimit],
     /// Capability bounding set: bit N for capability N.
@@ -53,17 +55,19 @@ pub(crate) struct Credentials<'a> {
 }
 
 impl Credentials<'_> {
-    /// Applies the limits, restrictions and user and group ids to this process. The order of the steps matters, because
-    /// later steps give up privileges that earlier steps need.
+    /// Applies the limits, restrictions and user and group ids to this process. The order of the
+    /// steps matters, because later steps give up privileges that earlier steps need.
     pub fn apply(&self) -> Result<(), Failure> {
         let failed_at = |step| move |errno| Failure::new(step, errno);
         let io_failed_at = |step| move |error| Failure::new(step, errno_of(&error));
         if self.user_namespace.is_some() || !self.rlimits.is_empty() {
-            // Make this process non-dumpable. It has a copy of the launcher's memory, with the environments of all
-            // containers, which the task must not read through ptrace or a core dump.
+            // Make this process non-dumpable. It has a copy of the launcher's memory, with the
+            // environments of all containers, which the task must not read through ptrace or a core
+            // dump.
             set_dumpable(false).map_err(failed_at(Step::Limits))?;
         }
-        // The inherited keyring has the keys of the session that started the agent, and all tasks would share it.
+        // The inherited keyring has the keys of the session that started the agent, and all tasks
+        // would share it.
         join_new_session_keyring().map_err(io_failed_at(Step::Confinement))?;
         for ResourceLimit { resource, soft, hard } in self.rlimits {
             set_resource_limit(*resource, *soft, *hard).map_err(io_failed_at(Step::Limits))?;
@@ -79,8 +83,8 @@ impl Credentials<'_> {
             set_inheritable_capabilities(self.ambient_capabilities)
                 .map_err(io_failed_at(Step::Confinement))?;
         }
-        // Limit the capabilities only now, because entering a user namespace resets the bounding set to all
-        // capabilities.
+        // Limit the capabilities only now, because entering a user namespace resets the bounding
+        // set to all capabilities.
         bound_capabilities(self.capabilities).map_err(io_failed_at(Step::Confinement))?;
         if !self.system_calls.is_empty() {
             filter_system_calls(self.system_calls).map_err(io_failed_at(Step::SystemCalls))?;

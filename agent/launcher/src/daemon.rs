@@ -29,12 +29,13 @@ const INIT: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/mezzo-init"));
 pub struct ServerConfig {
     /// Path to listen on. The serving launcher holds `<socket>.lock`.
     pub socket: PathBuf,
-    /// Log file. With `None`, messages go to standard error in the foreground and are otherwise discarded.
+    /// Log file. With `None`, messages go to standard error in the foreground and are otherwise
+    /// discarded.
     pub log: Option<PathBuf>,
     /// The `cgroup.procs` files of the cgroups that the daemon joins at startup.
     pub cgroup_procs: Vec<PathBuf>,
-    /// If true, the launcher serves in the calling process. If false, [`serve`] forks a daemon and returns once the
-    /// daemon listens.
+    /// If true, the launcher serves in the calling process. If false, [`serve`] forks a daemon and
+    /// returns once the daemon listens.
     pub foreground: bool,
 }
 
@@ -67,18 +68,21 @@ pub enum ServeError {
 pub struct ResumeConfig {
     /// Path of the listening socket.
     pub socket: PathBuf,
-    /// Descriptor number of the inherited memfd in which the previous binary saved the launcher's state.
+    /// Descriptor number of the inherited memfd in which the previous binary saved the launcher's
+    /// state.
     pub state: RawFd,
-    /// Reason for the rollback, if the new binary rejected the state and executed the old binary again.
+    /// Reason for the rollback, if the new binary rejected the state and executed the old binary
+    /// again.
     pub rollback_reason: Option<String>,
 }
 
-/// Runs the launcher. With `config.foreground`, returns after a shutdown request. Otherwise forks a daemon, and returns
-/// once the daemon listens.
+/// Runs the launcher. With `config.foreground`, returns after a shutdown request. Otherwise forks a
+/// daemon, and returns once the daemon listens.
 ///
 /// Call it at the start of the process, before any thread is spawned.
 pub fn serve(config: ServerConfig) -> Result<(), ServeError> {
-    // Close any descriptors that the caller leaked; otherwise they would stay open for the launcher's lifetime.
+    // Close any descriptors that the caller leaked; otherwise they would stay open for the
+    // launcher's lifetime.
     drop(inherited_descriptors().map_err(ServeError::Daemon)?);
     let lock = lock(&config.socket)?;
     mezzo_fault_points::hit!("launcher.start.locked");
@@ -125,8 +129,8 @@ pub fn serve(config: ServerConfig) -> Result<(), ServeError> {
         .map_err(ServeError::Daemon)
 }
 
-/// Resumes from the state that the previous binary saved, and serves until shutdown. Rolls back to the previous binary
-/// if the state cannot be restored.
+/// Resumes from the state that the previous binary saved, and serves until shutdown. Rolls back to
+/// the previous binary if the state cannot be restored.
 ///
 /// Call it at the start of the process, before any thread is spawned.
 pub fn resume(config: ResumeConfig) -> Result<(), ServeError> {
@@ -148,8 +152,8 @@ pub fn resume(config: ResumeConfig) -> Result<(), ServeError> {
             server.finish_upgrade(requester, config.rollback_reason).map_err(ServeError::Events)?;
             server.run().map_err(ServeError::Events)
         }
-        // This binary was started by a rollback and cannot restore the state either. Give up, because rolling back
-        // again would loop forever.
+        // This binary was started by a rollback and cannot restore the state either. Give up,
+        // because rolling back again would loop forever.
         Err(error) if config.rollback_reason.is_some() => {
             let source = io::Error::other(error);
             Err(ServeError::Resume {
@@ -177,21 +181,24 @@ pub(crate) fn is_oom_protected() -> bool {
     score.trim().parse().is_ok_and(|score: i32| score < 0)
 }
 
-/// Restores the process name. After an exec by descriptor, the kernel names the process after the descriptor's number.
+/// Restores the process name. After an exec by descriptor, the kernel names the process after the
+/// descriptor's number.
 fn name_process() -> io::Result<()> {
     Ok(set_name(c"mezzo-launcher")?)
 }
 
-/// Makes this process non-dumpable, so that tasks cannot trace it or its forked children, even as root in a container.
-/// The launcher's memory holds the environments of all containers. A child that enters a container has a copy of that
-/// memory until it calls exec.
+/// Makes this process non-dumpable, so that tasks cannot trace it or its forked children, even as
+/// root in a container. The launcher's memory holds the environments of all containers. A child
+/// that enters a container has a copy of that memory until it calls exec.
 ///
-/// A rootless launcher stays dumpable, because its children could not write to their own files in `/proc` otherwise.
+/// A rootless launcher stays dumpable, because its children could not write to their own files in
+/// `/proc` otherwise.
 fn hide_memory() -> io::Result<()> {
     Ok(set_dumpable(mezzo_agent_sys::is_rootless())?)
 }
 
-/// Takes the lock that allows one launcher per socket. The kernel releases it when the process exits.
+/// Takes the lock that allows one launcher per socket. The kernel releases it when the process
+/// exits.
 fn lock(socket: &Path) -> Result<File, ServeError> {
     let mut path = socket.as_os_str().to_owned();
     path.push(".lock");
@@ -203,8 +210,8 @@ fn lock(socket: &Path) -> Result<File, ServeError> {
     let mut options = OpenOptions::new();
     options.write(true).create(true).truncate(false).mode(0o600);
     let file = options.open(&path).map_err(wrap)?;
-    // This process takes the lock before it forks the daemon and exits. The daemon keeps the lock, because it inherits
-    // the open file.
+    // This process takes the lock before it forks the daemon and exits. The daemon keeps the lock,
+    // because it inherits the open file.
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => Err(ServeError::Locked { path: socket.to_owned() }),

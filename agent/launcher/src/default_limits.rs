@@ -1,14 +1,14 @@
 //! The resource limits of containers that request no rlimits.
 //!
-//! The soft limits are fixed, so that a task behaves the same under systemd and in a shell. The hard limits are the
-//! operator's policy. They stay, and cap the soft limits. The limit of core dumps stays too, because operators raise it
-//! to debug tasks.
+//! The soft limits are fixed, so that a task behaves the same under systemd and in a shell. The
+//! hard limits are the operator's policy. They stay, and cap the soft limits. The limit of core
+//! dumps stays too, because operators raise it to debug tasks.
 
 use nix::errno::Errno;
 use nix::sys::resource::{RLIM_INFINITY, Resource, getrlimit, rlim_t, setrlimit};
 
-/// Soft limit of open files. Servers outgrow systemd's 1,024. A much higher limit slows down the programs that close
-/// every possible descriptor, or allocate memory for each.
+/// Soft limit of open files. Servers outgrow systemd's 1,024. A much higher limit slows down the
+/// programs that close every possible descriptor, or allocate memory for each.
 const OPEN_FILES: rlim_t = 65_536;
 
 /// The kernel's default. The C library also takes this limit as the stack size of each thread.
@@ -29,7 +29,8 @@ const SOFT_LIMITS: [(Resource, rlim_t); 10] = [
     (Resource::RLIMIT_SIGPENDING, RLIM_INFINITY),
 ];
 
-/// Replaces the soft limits that the launcher has inherited. Returns the soft and hard limit of open files for containers.
+/// Replaces the soft limits that the launcher has inherited. Returns the soft and hard limit of
+/// open files for containers.
 pub(crate) fn apply() -> Result<(rlim_t, rlim_t), Errno> {
     for (resource, soft) in SOFT_LIMITS {
         let (_, hard) = getrlimit(resource)?;

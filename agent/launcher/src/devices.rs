@@ -28,7 +28,8 @@ const LINKS: [(&str, &str); 5] = [
     ("ptmx", "pts/ptmx"),
 ];
 
-/// Holds a `/dev` mount that was created in advance for the next container, which then starts 0.2 ms sooner.
+/// Holds a `/dev` mount that was created in advance for the next container, which then starts
+/// 0.2 ms sooner.
 #[derive(Debug, Default)]
 pub(crate) struct Devices {
     spare: Option<OwnedFd>,
@@ -49,8 +50,8 @@ impl Devices {
         needs_devices(spec).then(mount).transpose()
     }
 
-    /// Creates the `/dev` mount for the next container in advance. Ignores a failure, because [`take`](Self::take) then
-    /// tries again and reports the error.
+    /// Creates the `/dev` mount for the next container in advance. Ignores a failure, because
+    /// [`take`](Self::take) then tries again and reports the error.
     pub fn refill(&mut self) {
         self.spare = create_dev_mount(HOST_ID_OF_ROOT).ok();
     }

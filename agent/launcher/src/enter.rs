@@ -1,7 +1,7 @@
 //! Requests to run an additional command in a container, and their validation.
 //!
-//! The launcher keeps no state for such a command. The caller holds a socket that delivers [`CheckReport`]s. Closing
-//! the socket kills the command and its descendants.
+//! The launcher keeps no state for such a command. The caller holds a socket that delivers
+//! [`CheckReport`]s. Closing the socket kills the command and its descendants.
 
 use std::collections::BTreeMap;
 use std::ffi::{CString, OsString};
@@ -33,29 +33,32 @@ pub struct EnterSpec<'a> {
     pub run_as: RunAs,
     /// Absolute path of the working directory inside the container.
     pub directory: PathBuf,
-    /// Name of a file in `directory` to which the command's stdout and stderr are appended. If this is not a regular
-    /// file that the command's user can write, or is `None`, both streams are written to the `stdin` descriptor
-    /// instead.
+    /// Name of a file in `directory` to which the command's stdout and stderr are appended. If this
+    /// is not a regular file that the command's user can write, or is `None`, both streams are
+    /// written to the `stdin` descriptor instead.
     pub output: Option<OsString>,
     /// Descriptor of the process whose namespaces are entered.
     pub pidfd: BorrowedFd<'a>,
-    /// The command's standard input. It must be writable too, because it is the fallback for `output`.
+    /// The command's standard input. It must be writable too, because it is the fallback for
+    /// `output`.
     pub stdin: BorrowedFd<'a>,
-    /// Socket on which the command's start and exit are reported. Create a socket pair with [`check_socket`], and pass
-    /// its second socket here.
+    /// Socket on which the command's start and exit are reported. Create a socket pair with
+    /// [`check_socket`], and pass its second socket here.
     pub report: BorrowedFd<'a>,
     /// `cgroup.procs` of each cgroup to join, open for writing; at most 16.
     pub cgroup_procs: Vec<BorrowedFd<'a>>,
-    /// Exchanges the command's input and output in packets. `stdin` must then be `report`, and `output` must be `None`.
+    /// Exchanges the command's input and output in packets. `stdin` must then be `report`, and
+    /// `output` must be `None`.
     pub session: Option<SessionOptions<'a>>,
 }
 
 /// User, capabilities and seccomp filter of a command that enters a container.
 #[derive(Clone, Debug)]
 pub enum RunAs {
-    /// Runs the command with the user, restrictions and environment that the container with this id was launched with.
-    /// The variables in [`EnterSpec`] take precedence. The request is refused with `Unknown` if the launcher has not stored
-    /// those settings, for example because an earlier launcher started the container.
+    /// Runs the command with the user, restrictions and environment that the container with this id
+    /// was launched with. The variables in [`EnterSpec`] take precedence. The request is refused
+    /// with `Unknown` if the launcher has not stored those settings, for example because an earlier
+    /// launcher started the container.
     Container(String),
     /// Runs the command with this user and these restrictions.
     Context(CommandContext),
@@ -70,8 +73,9 @@ pub fn check_socket() -> std::io::Result<(OwnedFd, OwnedFd)> {
     Ok((caller_end, report))
 }
 
-/// Progress of a command that entered a container. Its parent process, `mezzo-check`, sends these reports over a
-/// socket. If the socket closes without `Failed` or `Ended`, `mezzo-check` was killed.
+/// Progress of a command that entered a container. Its parent process, `mezzo-check`, sends these
+/// reports over a socket. If the socket closes without `Failed` or `Ended`, `mezzo-check` was
+/// killed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CheckReport {
     /// The command has started: its exec succeeded.
@@ -170,11 +174,11 @@ pub(crate) struct EnterPlan {
     pub rlimits: Vec<ResourceLimit>,
     pub ambient_capabilities: u64,
     pub directory: CString,
-    /// The command's working directory. If empty, the command runs in `directory`. The output file is opened in
-    /// `directory` in either case.
+    /// The command's working directory. If empty, the command runs in `directory`. The output file
+    /// is opened in `directory` in either case.
     pub working_directory: CString,
-    /// Name of the file in `directory` for the command's stdout and stderr. If empty, the descriptor in the field
-    /// `stdin` is used for these streams too.
+    /// Name of the file in `directory` for the command's stdout and stderr. If empty, the
+    /// descriptor in the field `stdin` is used for these streams too.
     pub output: CString,
     pub pidfd: OwnedFd,
     pub stdin: OwnedFd,
@@ -265,8 +269,8 @@ impl EnterPlan {
     }
 }
 
-/// Merges `inherited`, in the format of `/proc/PID/environ`, with the variables in `overrides`, which take
-/// precedence.
+/// Merges `inherited`, in the format of `/proc/PID/environ`, with the variables in `overrides`,
+/// which take precedence.
 pub(crate) fn merge_environments(inherited: &[u8], overrides: &[CString]) -> Vec<CString> {
     let inherited = inherited.split(|&byte| byte == 0).filter(|entry| !entry.is_empty());
     let all =

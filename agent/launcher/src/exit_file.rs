@@ -1,9 +1,9 @@
 //! The file in which `mezzo-init` leaves the command's wait status.
 //!
 //! Layout: the raw status of wait(2) as decimal text and a line feed, at offset 0. A file without a
-//! line feed holds no record yet. The file is created full of blanks, so that the status can be written
-//! even if the disk fills up later. `mezzo-init` maps the file, so it must not shrink. Two counters of dropped output
-//! follow the text.
+//! line feed holds no record yet. The file is created full of blanks, so that the status can be
+//! written even if the disk fills up later. `mezzo-init` maps the file, so it must not shrink. Two
+//! counters of dropped output follow the text.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -12,8 +12,8 @@ use std::path::Path;
 
 use crate::protocol::{DROPPED_OFFSET, EXIT_FILE_SIZE};
 
-/// Creates the exit file of a new container, open for reading and writing. Fails if the file exists, so that a stale
-/// status is never reported.
+/// Creates the exit file of a new container, open for reading and writing. Fails if the file
+/// exists, so that a stale status is never reported.
 pub fn create_exit_file(path: &Path) -> io::Result<File> {
     let mut file =
         OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(path)?;
@@ -23,8 +23,8 @@ pub fn create_exit_file(path: &Path) -> io::Result<File> {
     Ok(file)
 }
 
-/// Returns the command's raw wait status, or `None` if it is not recorded yet. Fails with `InvalidData` if the line is
-/// not a number.
+/// Returns the command's raw wait status, or `None` if it is not recorded yet. Fails with
+/// `InvalidData` if the line is not a number.
 pub fn read_exit_file(file: &File) -> io::Result<Option<i32>> {
     let mut bytes = [0; DROPPED_OFFSET];
     let length = file.read_at(&mut bytes, 0)?;
@@ -41,8 +41,9 @@ pub fn read_exit_file(file: &File) -> io::Result<Option<i32>> {
     })
 }
 
-/// Returns the number of bytes of stdout and of stderr that `mezzo-init` could not write to the log files. Both are zero
-/// if the file is too short, as for a container that 0.2 has taken over from its predecessor.
+/// Returns the number of bytes of stdout and of stderr that `mezzo-init` could not write to the log
+/// files. Both are zero if the file is too short, as for a container that 0.2 has taken over from
+/// its predecessor.
 pub fn read_dropped_bytes(file: &File) -> io::Result<[u64; 2]> {
     let mut counters = [[0; size_of::<u64>()]; 2];
     file.read_at(counters.as_flattened_mut(), DROPPED_OFFSET as u64)?;

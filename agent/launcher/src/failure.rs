@@ -155,14 +155,14 @@ impl fmt::Display for Failure {
     }
 }
 
-/// A message on the status pipe, through which a container's first process tells the launcher the outcome of the
-/// launch.
+/// A message on the status pipe, through which a container's first process tells the launcher the
+/// outcome of the launch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Report {
     Started,
     Failed(Failure),
-    /// The command ended with this raw wait(2) status. Sent only for a command that entered a container, such as a
-    /// health check.
+    /// The command ended with this raw wait(2) status. Sent only for a command that entered a
+    /// container, such as a health check.
     Ended(i32),
 }
 

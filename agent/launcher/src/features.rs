@@ -1,9 +1,10 @@
 //! Features that a request can require from the launcher.
 //!
-//! Agent and launcher may be of different versions. An old launcher ignores a field that it does not know, and would start
-//! a container without the protection that the field asks for. So each request names the features that it cannot do
-//! without, and a launcher refuses a request with a feature that it does not support. A new field needs a new feature here
-//! if ignoring the field would be wrong.
+//! Agent and launcher may be of different versions. An old launcher ignores a field that it does
+//! not know, and would start a container without the protection that the field asks for. So each
+//! request names the features that it cannot do without, and a launcher refuses a request with a
+//! feature that it does not support. A new field needs a new feature here if ignoring the field
+//! would be wrong.
 
 use std::fmt;
 
@@ -23,8 +24,8 @@ const NAMES: &[&str] = &[];
 pub(crate) struct Features(pub u64);
 
 impl Features {
-    /// The features that every supported launcher has. Each request requires all of them, so that an
-    /// older launcher refuses the request instead of ignoring some of its fields.
+    /// The features that every supported launcher has. Each request requires all of them, so that
+    /// an older launcher refuses the request instead of ignoring some of its fields.
     pub const BASELINE: Features = Features((1 << BASELINE_BITS) - 1);
 
     /// The features of this set that this version does not support.
@@ -52,8 +53,8 @@ impl fmt::Display for Features {
     }
 }
 
-/// The part of a request that an older launcher does not support. The agent words the error, because that launcher does
-/// not know the names of the features that it lacks.
+/// The part of a request that an older launcher does not support. The agent words the error,
+/// because that launcher does not know the names of the features that it lacks.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Unsupported {
     Features(Features),

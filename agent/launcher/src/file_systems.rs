@@ -18,9 +18,11 @@ use crate::mounts::{OpenMount, Owners, create_link, path};
 use crate::overlay::Overlays;
 use crate::rootfs::NewRoot;
 
-/// Mounts the image, the volumes and the kernel's file systems, and hides what the container must not see.
+/// Mounts the image, the volumes and the kernel's file systems, and hides what the container must
+/// not see.
 ///
-/// The working directory must be the sandbox. Afterwards it is the working directory of the command.
+/// The working directory must be the sandbox. Afterwards it is the working directory of the
+/// command.
 pub(crate) fn set_up(plan: &ExecPlan) -> Result<(), Failure> {
     let ExecPlan { spec, files, confinement, .. } = plan;
     let user_namespace = files.user_namespace.as_ref().map(AsFd::as_fd);
@@ -74,8 +76,8 @@ pub(crate) fn set_up(plan: &ExecPlan) -> Result<(), Failure> {
             .map_err(|error| volume_failure(plan, volume.target(), &error))?;
     }
     attach_volumes(&volumes)?;
-    // A nested pid namespace gets its `/proc` later. A mount of init's `/proc` must not exist below it, because the
-    // command could reach init through a working directory in that mount.
+    // A nested pid namespace gets its `/proc` later. A mount of init's `/proc` must not exist below
+    // it, because the command could reach init through a working directory in that mount.
     if !spec.has_separate_init() {
         mount_proc(spec)?;
     }
@@ -85,7 +87,8 @@ pub(crate) fn set_up(plan: &ExecPlan) -> Result<(), Failure> {
     new_root.finish().map_err(|errno| Failure::new(Step::Rootfs, errno))
 }
 
-/// Mounts the `/proc` of this process's pid namespace. In an unprivileged image, its host-wide parts are read-only.
+/// Mounts the `/proc` of this process's pid namespace. In an unprivileged image, its host-wide
+/// parts are read-only.
 pub(crate) fn mount_proc(spec: &ProcessSpec) -> Result<(), Failure> {
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
     mount(Some("proc"), "/proc", Some("proc"), flags, None::<&str>)
@@ -96,7 +99,8 @@ pub(crate) fn mount_proc(spec: &ProcessSpec) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Mounts a private `/dev/shm`. Files in the host's `/dev/shm` would keep using memory after the container ends.
+/// Mounts a private `/dev/shm`. Files in the host's `/dev/shm` would keep using memory after the
+/// container ends.
 fn mount_shared_memory(spec: &ProcessSpec) -> Result<(), Failure> {
     if !spec.ipc_namespace {
         return Ok(());
@@ -107,14 +111,15 @@ fn mount_shared_memory(spec: &ProcessSpec) -> Result<(), Failure> {
     };
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
     match mount(Some("shm"), "/dev/shm", Some("tmpfs"), flags, Some(options.as_str())) {
-        // The host has no `/dev/shm`, so there is no shared directory to replace with a private one.
+        // The host has no `/dev/shm`, so there is no shared directory to replace with a private
+        // one.
         Err(Errno::ENOENT) => Ok(()),
         mounted => mounted.map_err(|errno| Failure::new(Step::SharedMemory, errno)),
     }
 }
 
-/// Returns the [`Failure`] for a volume that could not be mounted. Also writes the volume's path and the error to the
-/// command's stderr, because a [`Failure`] cannot hold a path.
+/// Returns the [`Failure`] for a volume that could not be mounted. Also writes the volume's path
+/// and the error to the command's stderr, because a [`Failure`] cannot hold a path.
 fn volume_failure(plan: &ExecPlan, target: &Path, error: &io::Error) -> Failure {
     let hint = match errno_of(error) {
         Errno::EINVAL => "; if the volume is a file, its path must not be a directory",

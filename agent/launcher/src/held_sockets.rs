@@ -1,6 +1,8 @@
-//! The launcher's copies of the agent's DNS sockets, in which queries wait while the agent restarts.
+//! The launcher's copies of the agent's DNS sockets, in which queries wait while the agent
+//! restarts.
 //!
-//! An upgrade of the launcher closes the copies. The agent that requested the upgrade has the sockets, and sends them again.
+//! An upgrade of the launcher closes the copies. The agent that requested the upgrade has the
+//! sockets, and sends them again.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,8 +15,8 @@ use mezzo_agent_sys::send_packet;
 use crate::channel::inline_packet;
 use crate::wire::SocketName;
 
-/// Time without an agent after which the sockets close. Resolvers then turn to their next server at once, instead of
-/// waiting for a timeout in each query.
+/// Time without an agent after which the sockets close. Resolvers then turn to their next server at
+/// once, instead of waiting for a timeout in each query.
 const HOLD_TIME: Duration = Duration::from_secs(15);
 
 /// A UDP socket and a TCP listener.
@@ -41,7 +43,8 @@ impl HeldSockets {
         };
     }
 
-    /// Sends the first name after `previous` with its sockets, if there is such a name. Never blocks.
+    /// Sends the first name after `previous` with its sockets, if there is such a name. Never
+    /// blocks.
     pub fn send_next(&self, previous: String, receiver: BorrowedFd<'_>) -> io::Result<()> {
         let mut later = self.by_name.range((Bound::Excluded(previous), Bound::Unbounded));
         let Some((name, sockets)) = later.next() else { return Ok(()) };
@@ -59,7 +62,8 @@ impl HeldSockets {
         }
     }
 
-    /// Closes the sockets if they have expired. Otherwise returns the time that they have left, if it is limited.
+    /// Closes the sockets if they have expired. Otherwise returns the time that they have left, if
+    /// it is limited.
     pub fn expire(&mut self, now: Instant) -> Option<Duration> {
         let remaining = self.expires_at?.saturating_duration_since(now);
         if remaining.is_zero() {

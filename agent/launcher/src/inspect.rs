@@ -7,7 +7,8 @@ use crate::enter::EnterPlan;
 use crate::launch::ExecPlan;
 use crate::wire::{Call, Request};
 
-/// Decodes and validates a client's packet as the launcher does. Returns whether the packet is valid.
+/// Decodes and validates a client's packet as the launcher does. Returns whether the packet is
+/// valid.
 pub fn inspect_packet(packet: &[u8], descriptors: Vec<OwnedFd>) -> bool {
     match parse_packet::<Request>(packet, descriptors) {
         Ok(Some((Request { call, .. }, descriptors))) => match call {

@@ -25,17 +25,19 @@ const MAX_HOSTNAME: usize = 64;
 /// The kernel's limit for the number of supplementary groups.
 const MAX_GROUPS: usize = 65_536;
 
-/// A validated launch request, converted to the form in which the forked child passes it to system calls.
+/// A validated launch request, converted to the form in which the forked child passes it to system
+/// calls.
 #[derive(Debug)]
 pub(crate) struct ExecPlan {
-    /// The request, without the command line and the environment, which have moved to the fields below.
+    /// The request, without the command line and the environment, which have moved to the fields
+    /// below.
     pub spec: ProcessSpec,
     pub files: LaunchFiles<OwnedFd>,
     /// Arguments of `mezzo-init`.
     pub arguments: Vec<CString>,
     pub environment: Vec<CString>,
-    /// Mounts that restrict the container's view of the host. `None` if the container is not confined, or if it has an
-    /// image and therefore sees nothing of the host.
+    /// Mounts that restrict the container's view of the host. `None` if the container is not
+    /// confined, or if it has an image and therefore sees nothing of the host.
     pub confinement: Option<ConfinementPlan>,
     /// The detached mount for `/dev`, which the launcher adds if the container needs it.
     pub devices: Option<OwnedFd>,

@@ -7,12 +7,12 @@ use mezzo_agent_container::ProcessSpec;
 use crate::request_error::RequestError;
 use crate::wire::MAX_CGROUPS;
 
-/// Number of descriptors that every launch request carries: the working directory, the three standard streams and the
-/// exit file.
+/// Number of descriptors that every launch request carries: the working directory, the three
+/// standard streams and the exit file.
 const REQUIRED_DESCRIPTORS: usize = 5;
 
-/// Open files of a launch, in the order in which they are sent. The agent lends them (`F` is `BorrowedFd`), and the launcher
-/// owns its copies (`OwnedFd`).
+/// Open files of a launch, in the order in which they are sent. The agent lends them (`F` is
+/// `BorrowedFd`), and the launcher owns its copies (`OwnedFd`).
 #[derive(Clone, Debug)]
 pub struct LaunchFiles<F> {
     /// The working directory.
@@ -24,12 +24,12 @@ pub struct LaunchFiles<F> {
     pub exit_file: F,
     /// `cgroup.procs` of each cgroup to join, open for writing; at most 16.
     pub cgroup_procs: Vec<F>,
-    /// The cgroup file for the CPU quota. The quota, [`ProcessSpec::late_limit`], is written to it just before the
-    /// command starts. `None` if there is no quota to write.
+    /// The cgroup file for the CPU quota. The quota, [`ProcessSpec::late_limit`], is written to it
+    /// just before the command starts. `None` if there is no quota to write.
     pub late_limit: Option<F>,
-    /// One end of a socket pair, if [`ProcessSpec::pause`] is set. The container's first process sends a byte when its
-    /// namespaces and mounts are ready, and waits until the agent sends a byte back. The launch fails if the agent
-    /// closes its end instead.
+    /// One end of a socket pair, if [`ProcessSpec::pause`] is set. The container's first process
+    /// sends a byte when its namespaces and mounts are ready, and waits until the agent sends a
+    /// byte back. The launch fails if the agent closes its end instead.
     pub pause: Option<F>,
     /// The user namespace, if [`ProcessSpec::user_namespace`] is set.
     pub user_namespace: Option<F>,

@@ -7,31 +7,37 @@
 //!    ╰──────────────── exit file (wait status) ◀─────────╯
 //! ```
 //!
-//! Containers with the default capabilities and seccomp filter are forked by `mezzo-zygote`, which has both installed
-//! already. The launcher is still their parent.
+//! Containers with the default capabilities and seccomp filter are forked by `mezzo-zygote`, which
+//! has both installed already. The launcher is still their parent.
 //!
-//! One launcher serves one work directory during one boot. It is small and has one thread, which must stay free to reap
-//! containers. So the launcher never queries a name service or opens a path on a user's file system, because both can
-//! hang. The agent sends numeric ids and open descriptors instead, and only the launcher's children open such paths.
+//! One launcher serves one work directory during one boot. It is small and has one thread, which
+//! must stay free to reap containers. So the launcher never queries a name service or opens a path
+//! on a user's file system, because both can hang. The agent sends numeric ids and open descriptors
+//! instead, and only the launcher's children open such paths.
 //!
 //! - [`LauncherClient`], [`LaunchFiles`], [`Event`]: the agent's side;
 //! - [`EnterSpec`], [`CheckReport`]: runs the command of a check in a container;
-//! - [`SessionOptions`], [`InputPacket`], [`OutputPacket`]: input and output of interactive commands;
-//! - [`write_context_file`], [`read_context_file`]: a check's [`CommandContext`], known even if the launcher was killed;
+//! - [`SessionOptions`], [`InputPacket`], [`OutputPacket`]: input and output of interactive
+//!   commands;
+//! - [`write_context_file`], [`read_context_file`]: a check's [`CommandContext`], known even if the
+//!   launcher was killed;
 //! - [`Launcher`]: starts the daemon and waits until it answers;
-//! - [`create_exit_file`], [`read_exit_file`]: how a container ended, known even if the launcher was dead;
+//! - [`create_exit_file`], [`read_exit_file`]: how a container ended, known even if the launcher
+//!   was dead;
 //! - [`SocketStore`]: keeps the DNS sockets open while the agent restarts;
 //! - [`LastOutput`]: the last output of a killed container;
 //! - [`serve`], [`resume`]: the daemon, which `mezzo-launcher` runs.
 //!
 //! If a process dies:
 //! - Agent: it reconnects after its restart and lists the containers.
-//! - Launcher: containers keep running and `mezzo-init` still writes the exit file. The agent watches them by pidfd.
+//! - Launcher: containers keep running and `mezzo-init` still writes the exit file. The agent
+//!   watches them by pidfd.
 //! - `mezzo-init`: with a pid namespace, the container ends and counts as killed.
 //!
-//! The launcher is upgraded in place ([`Launcher::upgrade`]): it executes the new binary and stays the parent of all
-//! containers. The state is passed in a memfd, descriptors stay open, and children that exit meanwhile are reaped
-//! afterwards. A new binary that cannot read the state rolls back by executing the old binary.
+//! The launcher is upgraded in place ([`Launcher::upgrade`]): it executes the new binary and stays
+//! the parent of all containers. The state is passed in a memfd, descriptors stay open, and
+//! children that exit meanwhile are reaped afterwards. A new binary that cannot read the state
+//! rolls back by executing the old binary.
 
 mod cgroup_view;
 mod channel;

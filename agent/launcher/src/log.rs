@@ -7,7 +7,8 @@ pub(crate) fn log_line(message: std::fmt::Arguments<'_>) {
     let _ = writeln!(io::stderr(), "mezzo-launcher[{}]: {message}", std::process::id());
 }
 
-/// Displays an error followed by its causes. The launcher does not link `mezzo-telemetry`, which needs tokio.
+/// Displays an error followed by its causes. The launcher does not link `mezzo-telemetry`, which
+/// needs tokio.
 pub struct Chain<'a>(pub &'a dyn std::error::Error);
 
 impl std::fmt::Display for Chain<'_> {

@@ -1,8 +1,9 @@
 //! Mounts the volumes of a container.
 //!
-//! Each volume's source is opened while the host's files are still visible, and is mounted after they have been hidden.
-//! This code runs as root on paths that a task or its image controls. It therefore never follows procfs magic links,
-//! such as `/proc/self/fd/N`, which could lead out of the container.
+//! Each volume's source is opened while the host's files are still visible, and is mounted after
+//! they have been hidden. This code runs as root on paths that a task or its image controls. It
+//! therefore never follows procfs magic links, such as `/proc/self/fd/N`, which could lead out of
+//! the container.
 
 use std::ffi::OsStr;
 use std::io;
@@ -26,7 +27,8 @@ use nix::unistd::{
 use crate::overlay::Overlays;
 use crate::request_error::RequestError;
 
-/// Maximum number of mounts of a container. The source of each mount takes a file descriptor until it is mounted.
+/// Maximum number of mounts of a container. The source of each mount takes a file descriptor until
+/// it is mounted.
 const MOUNTS_MAX: usize = 512;
 
 /// Owners of the mount points that have to be created.
@@ -58,13 +60,15 @@ pub(crate) fn check_mounts(mounts: &[Mount], has_rootfs: bool) -> Result<(), Req
 /// A volume whose source has been opened, but which is not yet mounted in the container.
 pub(crate) struct OpenMount<'a> {
     mount: &'a Mount,
-    /// A detached copy of the source; `None` for a tmpfs, and for an anonymous volume that is skipped.
+    /// A detached copy of the source; `None` for a tmpfs, and for an anonymous volume that is
+    /// skipped.
     source: Option<OwnedFd>,
 }
 
 impl<'a> OpenMount<'a> {
-    /// Opens the source of a volume, so that it can be mounted in the container later. This process's working directory
-    /// must be the sandbox, because a relative source path is resolved there.
+    /// Opens the source of a volume, so that it can be mounted in the container later. This
+    /// process's working directory must be the sandbox, because a relative source path is resolved
+    /// there.
     pub fn new(
         mount: &'a Mount,
         overlays: &mut Overlays<'_>,
@@ -89,8 +93,8 @@ impl<'a> OpenMount<'a> {
             Some(MountSource::IdMappedPath(source)) => {
                 let copy = copy_mounts_at(path(source))?;
                 match user_namespace.map(|namespace| map_ids(copy.as_fd(), namespace)) {
-                    // On `EINVAL`, use the mount without id mapping: NFS and some other file systems do not support
-                    // id-mapped mounts.
+                    // On `EINVAL`, use the mount without id mapping: NFS and some other file
+                    // systems do not support id-mapped mounts.
                     Some(Err(error)) if error.raw_os_error() != Some(Errno::EINVAL as i32) => {
                         return Err(error);
                     }
@@ -109,7 +113,8 @@ impl<'a> OpenMount<'a> {
         Ok(OpenMount { mount, source: Some(source) })
     }
 
-    /// Opens the source if it is in the image. Call it inside the container's root, before any volume is attached.
+    /// Opens the source if it is in the image. Call it inside the container's root, before any
+    /// volume is attached.
     pub fn open_in_rootfs(&mut self, owners: Owners) -> io::Result<()> {
         let Some(MountSource::RootfsPath(source)) = &self.mount.source else { return Ok(()) };
         let is_new = open_path(path(source), ResolveFlag::RESOLVE_NO_MAGICLINKS).is_err();
@@ -138,8 +143,8 @@ impl<'a> OpenMount<'a> {
         path(&self.mount.target)
     }
 
-    /// Mounts the volume at its target path. This process's working directory must be the sandbox as the container sees
-    /// it, because a relative target is resolved there.
+    /// Mounts the volume at its target path. This process's working directory must be the sandbox
+    /// as the container sees it, because a relative target is resolved there.
     pub fn attach(&self, owners: Owners) -> io::Result<()> {
         if let Some(source) = &self.source {
             let is_directory = file_type(source)? == SFlag::S_IFDIR;
@@ -162,8 +167,8 @@ impl<'a> OpenMount<'a> {
         mount_tmpfs_at(&self.open_target(true, owners)?, flags, &options.join(","))
     }
 
-    /// Makes a tmpfs read-only if that was requested. Call it after all volumes are attached, because their mount points
-    /// may have to be created in the tmpfs.
+    /// Makes a tmpfs read-only if that was requested. Call it after all volumes are attached,
+    /// because their mount points may have to be created in the tmpfs.
     pub fn finish(&self) -> io::Result<()> {
         if !self.mount.read_only || !matches!(self.mount.source, Some(MountSource::Tmpfs(_))) {
             return Ok(());
@@ -172,8 +177,9 @@ impl<'a> OpenMount<'a> {
         forbid_only_at(tmpfs.as_fd(), MountRestriction::Writing)
     }
 
-    /// Mounts the source over a file of the host, if that file exists. A symbolic link is covered itself: the kernel
-    /// would drop a mount on the link's destination when a program such as systemd-resolved replaces that file.
+    /// Mounts the source over a file of the host, if that file exists. A symbolic link is covered
+    /// itself: the kernel would drop a mount on the link's destination when a program such as
+    /// systemd-resolved replaces that file.
     pub fn cover_host_file(&self) -> io::Result<()> {
         let source = self.source.as_ref().ok_or(Errno::EINVAL)?;
         let how = OpenHow::new().flags(OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC);
@@ -183,8 +189,9 @@ impl<'a> OpenMount<'a> {
         }
     }
 
-    /// Opens the mount point, and refuses a link to the container's root directory. A process that joins the container
-    /// later, such as a command check, would get a volume on `/` as its root directory.
+    /// Opens the mount point, and refuses a link to the container's root directory. A process that
+    /// joins the container later, such as a command check, would get a volume on `/` as its root
+    /// directory.
     fn open_target(&self, is_directory: bool, owners: Owners) -> io::Result<OwnedFd> {
         let target = open_or_create(self.target(), is_directory, owners)?;
         let (found, root) = (fstat(&target)?, stat("/")?);
@@ -195,8 +202,8 @@ impl<'a> OpenMount<'a> {
     }
 }
 
-/// Mounts a tmpfs at `target`. mount(2) needs a path, and `/proc/self/fd` may not exist in the container yet, so this
-/// temporarily changes to `target` and mounts at `.`.
+/// Mounts a tmpfs at `target`. mount(2) needs a path, and `/proc/self/fd` may not exist in the
+/// container yet, so this temporarily changes to `target` and mounts at `.`.
 fn mount_tmpfs_at(target: &OwnedFd, flags: MsFlags, options: &str) -> io::Result<()> {
     let sandbox = open_without_links(Path::new("."))?;
     fchdir(target)?;
@@ -221,8 +228,8 @@ fn open_path(path: &Path, resolve: ResolveFlag) -> Result<OwnedFd, Errno> {
 
 /// Opens a path in the container, and creates it and its parents if necessary.
 ///
-/// Symbolic links are followed only if `path` is absolute. They cannot lead out of the container, because this process
-/// has already switched to the container's root directory.
+/// Symbolic links are followed only if `path` is absolute. They cannot lead out of the container,
+/// because this process has already switched to the container's root directory.
 pub(crate) fn open_or_create(
     path: &Path,
     is_directory: bool,
@@ -259,8 +266,8 @@ pub(crate) fn open_or_create(
         if path.is_relative() {
             as_user(owners.user, create)?;
         } else if is_in_image(&opened)? {
-            // The parent directory is in the container's own image, not on a volume of the host. So it is safe to
-            // create the path as root, bypassing permission checks.
+            // The parent directory is in the container's own image, not on a volume of the host. So
+            // it is safe to create the path as root, bypassing permission checks.
             create()?;
             let (uid, gid) = (Uid::from_raw(owners.root), Gid::from_raw(owners.root));
             fchownat(&opened, name, Some(uid), Some(gid), AtFlags::AT_SYMLINK_NOFOLLOW)?;
@@ -291,7 +298,8 @@ pub(crate) fn create_link(link: &Link, owners: Owners) -> Result<(), Errno> {
     }
 }
 
-/// Returns whether `directory` is the sandbox or one of its ancestors. Call it inside the container's root.
+/// Returns whether `directory` is the sandbox or one of its ancestors. Call it inside the
+/// container's root.
 fn contains_sandbox(directory: &OwnedFd) -> Result<bool, Errno> {
     let found = fstat(directory)?;
     let mut ancestors = Path::new(SANDBOX_IN_IMAGE).ancestors().flat_map(stat);
@@ -302,10 +310,12 @@ fn is_in_image(file: &OwnedFd) -> Result<bool, Errno> {
     Ok(fstat(file)?.st_dev == stat("/")?.st_dev)
 }
 
-/// Checks that this process has search permission on `directory` and each directory above it. The check stops at the
-/// image if `directory` was opened by an absolute path, and otherwise at the sandbox.
+/// Checks that this process has search permission on `directory` and each directory above it. The
+/// check stops at the image if `directory` was opened by an absolute path, and otherwise at the
+/// sandbox.
 ///
-/// The check follows `..` instead of resolving the original path again, because a task could change that path.
+/// The check follows `..` instead of resolving the original path again, because a task could change
+/// that path.
 fn check_search_permission(directory: &OwnedFd, is_absolute: bool) -> Result<(), Errno> {
     let top = stat(if is_absolute { "/" } else { "." })?;
     // If the walk never reaches `top`, it ends with `ENAMETOOLONG`.
@@ -319,9 +329,9 @@ fn check_search_permission(directory: &OwnedFd, is_absolute: bool) -> Result<(),
     }
 }
 
-/// Runs `change` with the file system permissions of the given user, so that a mount point on a host volume is created
-/// only where the task itself could create it. While the file system uid is not 0, the kernel disables the capabilities
-/// that let root bypass file permissions.
+/// Runs `change` with the file system permissions of the given user, so that a mount point on a
+/// host volume is created only where the task itself could create it. While the file system uid is
+/// not 0, the kernel disables the capabilities that let root bypass file permissions.
 fn as_user((uid, gid): (u32, u32), change: impl Fn() -> Result<(), Errno>) -> Result<(), Errno> {
     setgroups(&[])?;
     let previous = (setfsgid(Gid::from_raw(gid)), setfsuid(Uid::from_raw(uid)));

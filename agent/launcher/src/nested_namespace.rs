@@ -2,12 +2,13 @@
 //!
 //! Init remains process 1 of the outer namespace, so killing init still ends the whole container.
 //!
-//! A debug container uses the same steps to start its command in the pid namespace of a task. Its init stays outside,
-//! so the task never sees the container's setup.
+//! A debug container uses the same steps to start its command in the pid namespace of a task. Its
+//! init stays outside, so the task never sees the container's setup.
 //!
-//! Only a privileged process inside the nested namespace can mount its `/proc`. But the first process there must be
-//! init's child, which has no privileges. So a helper stays root until that child exists, and then enters the container
-//! like a check. The child executes the command only after the helper has exited.
+//! Only a privileged process inside the nested namespace can mount its `/proc`. But the first
+//! process there must be init's child, which has no privileges. So a helper stays root until that
+//! child exists, and then enters the container like a check. The child executes the command only
+//! after the helper has exited.
 
 use std::io::{self, Read};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -22,9 +23,9 @@ use crate::child::{errno_of, report};
 use crate::failure::{Failure, Step};
 use crate::file_systems::mount_proc;
 
-/// Starts the helper, and makes the next child of this process the first process of a new pid namespace, or a
-/// process of the `existing` namespace. Returns the
-/// socket for [`PROC_FD`](crate::protocol::PROC_FD). The helper reports a failure to `status`.
+/// Starts the helper, and makes the next child of this process the first process of a new pid
+/// namespace, or a process of the `existing` namespace. Returns the socket for
+/// [`PROC_FD`](crate::protocol::PROC_FD). The helper reports a failure to `status`.
 ///
 /// Call it before leaving the host's mount namespace, because the helper needs the host's `/proc`.
 pub(crate) fn create(

@@ -28,21 +28,23 @@ pub(crate) struct Overlays<'a> {
 }
 
 impl<'a> Overlays<'a> {
-    /// Prepares to mount a container's overlays. With a `user_namespace` the layers are id-mapped, so that files have
-    /// the same owners in the container as in the image.
+    /// Prepares to mount a container's overlays. With a `user_namespace` the layers are id-mapped,
+    /// so that files have the same owners in the container as in the image.
     pub fn new(user_namespace: Option<BorrowedFd<'a>>) -> Self {
         Overlays { user_namespace, store: None }
     }
 
-    /// Mounts `overlay` and returns its root directory. The overlay's own `work` directory serves as the mount point.
-    /// The host's `/proc` must be visible, because the mount options use a path in `/proc/self/fd`.
+    /// Mounts `overlay` and returns its root directory. The overlay's own `work` directory serves
+    /// as the mount point. The host's `/proc` must be visible, because the mount options use a path
+    /// in `/proc/self/fd`.
     pub fn mount(&mut self, overlay: &Overlay) -> io::Result<OwnedFd> {
         let directory = open_directory(path(&overlay.directory))?;
         let options = options(&overlay.layers, &descriptor_path(&directory))?;
         let target = path(&overlay.directory).join(OVERLAY_WORK);
         let previous = open_directory(Path::new("."))?;
-        // Change to the image store, so that the mount options can name the layers by relative paths. That keeps the
-        // options within the kernel's size limit, even for hundreds of layers.
+        // Change to the image store, so that the mount options can name the layers by relative
+        // paths. That keeps the options within the kernel's size limit, even for hundreds of
+        // layers.
         fchdir(self.store(overlay)?)?;
         mount(
             Some("overlay"),
@@ -63,8 +65,8 @@ impl<'a> Overlays<'a> {
                 let store = open_directory(path(&overlay.store))?;
                 let mapped = copy_mount(store.as_fd())?;
                 map_ids(mapped.as_fd(), namespace)?;
-                // Attach the id-mapped mount over the image store. Before Linux 6.15, overlayfs rejects layers on a
-                // detached mount.
+                // Attach the id-mapped mount over the image store. Before Linux 6.15, overlayfs
+                // rejects layers on a detached mount.
                 attach_mount_at(mapped.as_fd(), store.as_fd())?;
                 mapped
             }
@@ -73,8 +75,9 @@ impl<'a> Overlays<'a> {
     }
 }
 
-/// Builds the overlay's mount options. The `volatile` option stops the kernel from syncing the host's disk on unmount.
-/// Unsynced data does no harm, because the writable layer is never mounted again.
+/// Builds the overlay's mount options. The `volatile` option stops the kernel from syncing the
+/// host's disk on unmount. Unsynced data does no harm, because the writable layer is never mounted
+/// again.
 fn options(layers: &[u64], directory: &str) -> Result<String, Errno> {
     let lower = Vec::from_iter(layers.iter().rev().map(u64::to_string)).join(":");
     let options = format!(

@@ -26,8 +26,8 @@ impl RateLimitedLog {
         }
     }
 
-    /// Returns `None` if a line must be suppressed at `now`. Otherwise returns the number of lines suppressed since the
-    /// last written line.
+    /// Returns `None` if a line must be suppressed at `now`. Otherwise returns the number of lines
+    /// suppressed since the last written line.
     fn admit(&mut self, now: Instant) -> Option<u64> {
         if self.last_logged_at.is_some_and(|last| now.saturating_duration_since(last) < INTERVAL) {
             self.suppressed += 1;

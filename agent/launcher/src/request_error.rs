@@ -1,4 +1,5 @@
-//! The reasons for which the launcher refuses to launch a container, or to run a command in a container.
+//! The reasons for which the launcher refuses to launch a container, or to run a command in a
+//! container.
 
 use std::path::PathBuf;
 
@@ -7,7 +8,8 @@ use nix::errno::Errno;
 use crate::protocol::EXIT_RECORD_SIZE;
 use crate::wire::MAX_CGROUPS;
 
-/// A rule that a request breaks. The client gets the message with [`RefusalCode::Invalid`](crate::RefusalCode::Invalid).
+/// A rule that a request breaks. The client gets the message with
+/// [`RefusalCode::Invalid`](crate::RefusalCode::Invalid).
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RequestError {
     #[error("container id {id:?} must have 1 to {limit} bytes and no control characters")]

@@ -1,7 +1,8 @@
 //! Builds the root file system of a container with an image.
 //!
-//! Such a container sees no host files except those that this module and the volumes add. A container without an image
-//! instead starts with all host files, and `confinement` hides some of them.
+//! Such a container sees no host files except those that this module and the volumes add. A
+//! container without an image instead starts with all host files, and `confinement` hides some of
+//! them.
 
 use std::ffi::CString;
 use std::io;
@@ -23,8 +24,8 @@ use crate::terminals::mount_terminals;
 const NOSUID_NOEXEC: MsFlags = MsFlags::MS_NOSUID.union(MsFlags::MS_NOEXEC);
 const NONE: Option<&str> = None;
 
-/// The future root file system of a container. Holds the mounted image, and detached copies of the host's mounts that
-/// will be attached inside the image, such as the sandbox.
+/// The future root file system of a container. Holds the mounted image, and detached copies of the
+/// host's mounts that will be attached inside the image, such as the sandbox.
 pub(crate) struct NewRoot<'a> {
     spec: &'a Rootfs,
     root: OwnedFd,
@@ -35,8 +36,8 @@ pub(crate) struct NewRoot<'a> {
 }
 
 impl<'a> NewRoot<'a> {
-    /// Mounts the image, and copies the host's mounts that the container needs. This process's working directory must
-    /// be the sandbox, because the sandbox is opened as `.`.
+    /// Mounts the image, and copies the host's mounts that the container needs. This process's
+    /// working directory must be the sandbox, because the sandbox is opened as `.`.
     pub fn open(
         spec: &'a Rootfs,
         overlays: &mut Overlays<'_>,
@@ -60,11 +61,11 @@ impl<'a> NewRoot<'a> {
         Ok(new)
     }
 
-    /// Replaces the host's root with the image, and mounts `/dev`, `/sys` and the sandbox. The sandbox becomes the
-    /// working directory.
+    /// Replaces the host's root with the image, and mounts `/dev`, `/sys` and the sandbox. The
+    /// sandbox becomes the working directory.
     ///
-    /// Does not mount `/proc`. The caller mounts it last, so that until then a symbolic link in the image cannot reach
-    /// this process's open files through `/proc/self/fd`.
+    /// Does not mount `/proc`. The caller mounts it last, so that until then a symbolic link in the
+    /// image cannot reach this process's open files through `/proc/self/fd`.
     pub fn enter(&self, devices: Option<&OwnedFd>, owners: Owners) -> io::Result<()> {
         replace_root(&self.root)?;
         if let Some(devices) = self.host_devices.as_ref().or(devices) {
@@ -84,8 +85,9 @@ impl<'a> NewRoot<'a> {
         Ok(chdir(SANDBOX_IN_IMAGE)?)
     }
 
-    /// Changes to the command's working directory. Call it after all mounts. A later mount could cover the working
-    /// directory, and [`check_working_directory`] would then check the covered directories instead of the volume's.
+    /// Changes to the command's working directory. Call it after all mounts. A later mount could
+    /// cover the working directory, and [`check_working_directory`] would then check the covered
+    /// directories instead of the volume's.
     pub fn enter_working_directory(&self, owners: Owners) -> Result<(), Errno> {
         fchdir(open_or_create(path(&self.spec.working_directory), true, owners)?)
     }
@@ -100,17 +102,21 @@ impl<'a> NewRoot<'a> {
     }
 }
 
-/// Checks that this process has search permission on the working directory and each directory above it, stopping at the
-/// first directory that belongs to the image. Call it as the container's user. The check is needed because the process
-/// entered the working directory as root, possibly through a volume's directory that the user may not access.
+/// Checks that this process has search permission on the working directory and each directory above
+/// it, stopping at the first directory that belongs to the image. Call it as the container's user.
+/// The check is needed because the process entered the working directory as root, possibly through
+/// a volume's directory that the user may not access.
 ///
-/// The check follows `..` instead of resolving the original path again, because the task controls the symbolic links in
-/// that path. If a volume covers the image's root, the walk never reaches the image and fails with `ENAMETOOLONG`.
+/// The check follows `..` instead of resolving the original path again, because the task controls
+/// the symbolic links in that path. If a volume covers the image's root, the walk never reaches the
+/// image and fails with `ENAMETOOLONG`.
 pub(crate) fn check_working_directory() -> Result<(), Errno> {
-    // Compare mounts, because an anonymous volume has the device of the image, and can lie inside another volume.
+    // Compare mounts, because an anonymous volume has the device of the image, and can lie inside
+    // another volume.
     let image = mount_id(Path::new("/"))?;
-    // Start with the empty path, because looking up `.` needs search permission on the working directory. As in Docker,
-    // the user does not need that permission if the working directory is part of the image.
+    // Start with the empty path, because looking up `.` needs search permission on the working
+    // directory. As in Docker, the user does not need that permission if the working directory is
+    // part of the image.
     let mut directory = PathBuf::new();
     while mount_id(&directory)? != image {
         directory.push("..");
@@ -125,9 +131,9 @@ fn mount_id(path: &Path) -> Result<u64, Errno> {
 
 /// Makes `root` the root directory and the working directory, and detaches the host's mounts.
 fn replace_root(root: &OwnedFd) -> io::Result<()> {
-    // Mount the new root beneath the old root, or fall back to pivot_root(2) if that fails. pivot_root(2) is slow,
-    // because it visits every thread on the host. Either way the old root ends up on top of the new root, where
-    // `umount2` detaches it.
+    // Mount the new root beneath the old root, or fall back to pivot_root(2) if that fails.
+    // pivot_root(2) is slow, because it visits every thread on the host. Either way the old root
+    // ends up on top of the new root, where `umount2` detaches it.
     let copy = copy_mount(root.as_fd())?;
     if attach_beneath_root(copy.as_fd()).is_ok() {
         fchdir(copy)?;

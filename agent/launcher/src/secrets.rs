@@ -17,18 +17,20 @@ use crate::mounts::descriptor_path;
 pub const SECRETS: &str = ".secrets";
 /// Mode of a secret file that only the container's user can read.
 pub const PRIVATE_FILE_MODE: u32 = 0o400;
-/// Default mode in an image. Many entrypoints start as root, and read their files after switching to another user.
+/// Default mode in an image. Many entrypoints start as root, and read their files after switching
+/// to another user.
 pub const IMAGE_FILE_MODE: u32 = 0o444;
 
-/// Mounts a ramfs at `.secrets` in the working directory, and writes the secrets to it. A ramfs is never swapped to
-/// disk. It exists only in the container's mount namespace, so no mode opens a file to the other users of the host.
+/// Mounts a ramfs at `.secrets` in the working directory, and writes the secrets to it. A ramfs is
+/// never swapped to disk. It exists only in the container's mount namespace, so no mode opens a
+/// file to the other users of the host.
 pub(crate) fn mount_secrets(spec: &ProcessSpec) -> io::Result<()> {
     let any_mode_has = |bits: u32| spec.secret_modes.iter().any(|mode| mode & bits != 0);
     let mut flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
     flags.set(MsFlags::MS_NOEXEC, !any_mode_has(0o111));
     let options = if any_mode_has(0o077) { "mode=0511" } else { "mode=0500" };
-    // Name the mount point by its descriptor instead of its path, because the task's user could replace the path with a
-    // symbolic link.
+    // Name the mount point by its descriptor instead of its path, because the task's user could
+    // replace the path with a symbolic link.
     let mount_point = open_secrets_dir()?;
     mount(
         Some("secrets"),

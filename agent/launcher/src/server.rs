@@ -51,19 +51,21 @@ pub(crate) use upgrade::{RestoreError, roll_back};
 /// Maximum requests read from one connection per loop iteration.
 const REQUESTS_PER_TURN: usize = 16;
 
-/// Maximum number of children reaped per loop iteration. A task that replaces `mezzo-check` can create children of the
-/// launcher (`CLONE_PARENT`) faster than the launcher reaps them, and must not keep it from serving requests.
+/// Maximum number of children reaped per loop iteration. A task that replaces `mezzo-check` can
+/// create children of the launcher (`CLONE_PARENT`) faster than the launcher reaps them, and must
+/// not keep it from serving requests.
 const REAPS_PER_TURN: usize = 16;
 
-/// Maximum number of containers in one packet of a `List` reply. Their records always fit into a packet, because a
-/// container id has at most 255 bytes.
+/// Maximum number of containers in one packet of a `List` reply. Their records always fit into a
+/// packet, because a container id has at most 255 bytes.
 const CONTAINERS_PER_PACKET: usize = 64;
 
 /// Maximum length of a refusal message in bytes.
 const MAX_REFUSAL: usize = 1024;
 
-/// Descriptors reserved for the launcher itself (about ten), its connections and one request. Without this reserve, the
-/// launcher could not even receive a launch request in order to refuse it.
+/// Descriptors reserved for the launcher itself (about ten), its connections and one request.
+/// Without this reserve, the launcher could not even receive a launch request in order to refuse
+/// it.
 const RESERVED_FILES: u64 = 96;
 
 /// Maximum number of events per `epoll_wait` call.
@@ -114,11 +116,12 @@ pub(crate) struct Server {
     zygotes: Zygotes,
     devices: Devices,
     sources: BTreeMap<u64, Source>,
-    /// Epoll token of each open status pipe, by container id. When a container's process is reaped, its pipe is looked
-    /// up here to read any unread launch outcome.
+    /// Epoll token of each open status pipe, by container id. When a container's process is reaped,
+    /// its pipe is looked up here to read any unread launch outcome.
     launching: BTreeMap<String, u64>,
     next_source: u64,
-    /// Socket that the launcher keeps open, so that the agent's API port stays reserved while the agent is down.
+    /// Socket that the launcher keeps open, so that the agent's API port stays reserved while the
+    /// agent is down.
     held_port: Option<OwnedFd>,
     held_sockets: HeldSockets,
     table: Table,
@@ -182,8 +185,8 @@ impl Server {
     /// Serves until shutdown.
     pub fn run(&mut self) -> io::Result<()> {
         let result = self.event_loop();
-        // Remove the socket while this launcher still holds the lock. No new launcher can have created a socket at this
-        // path yet.
+        // Remove the socket while this launcher still holds the lock. No new launcher can have
+        // created a socket at this path yet.
         if let Err(error) = std::fs::remove_file(&self.endpoint.socket) {
             log_line(format_args!(
                 "cannot remove the launcher's socket {:?}: {error}",
@@ -208,8 +211,9 @@ impl Server {
                 match event.data() {
                     LISTENER_TOKEN => self.accept(),
                     SIGNALS_TOKEN => self.handle_signals()?,
-                    // An earlier event of this batch may have closed the token's descriptor. `handle_ready` then
-                    // ignores the token, which cannot refer to another descriptor because tokens are never reused.
+                    // An earlier event of this batch may have closed the token's descriptor.
+                    // `handle_ready` then ignores the token, which cannot refer to another
+                    // descriptor because tokens are never reused.
                     token => self.handle_ready(token, event.events())?,
                 }
             }
@@ -249,7 +253,8 @@ impl Server {
     fn reap(&mut self) -> io::Result<()> {
         for _ in 0..REAPS_PER_TURN {
             let Some((pid, status)) = reap()? else { return Ok(()) };
-            // If the container's status pipe is still open, read it first: it may hold the outcome of the launch.
+            // If the container's status pipe is still open, read it first: it may hold the outcome
+            // of the launch.
             if let Some(token) = self.table.id_of(pid).and_then(|id| self.launching.remove(&id)) {
                 self.read_status(token);
                 self.close(token);
@@ -267,7 +272,8 @@ impl Server {
                 mezzo_fault_points::hit!("launcher.exit.told");
             }
         }
-        // Signals coalesce, so the remaining children cause no further SIGCHLD. Send one to wake the loop again.
+        // Signals coalesce, so the remaining children cause no further SIGCHLD. Send one to wake
+        // the loop again.
         Ok(kill(Pid::this(), Signal::SIGCHLD)?)
     }
 
@@ -290,7 +296,8 @@ impl Server {
     /// Reads a status pipe, and closes it when no further report can arrive.
     fn read_status(&mut self, token: u64) {
         let Some(Source::Launching { pipe, container }) = self.sources.get(&token) else { return };
-        // Only the first record on the pipe counts, and a write of this size is atomic, so a single read is enough.
+        // Only the first record on the pipe counts, and a write of this size is atomic, so a single
+        // read is enough.
         let mut record = [0; protocol::RECORD_SIZE];
         let report = match read(pipe, &mut record) {
             Err(Errno::EAGAIN | Errno::EINTR) => return,
@@ -324,7 +331,8 @@ impl Server {
                     return;
                 }
                 Err(error) => {
-                    // After an invalid packet, later packets on this connection cannot be trusted either.
+                    // After an invalid packet, later packets on this connection cannot be trusted
+                    // either.
                     self.log_limited(format_args!("closed a connection: {}", Chain(&error)));
                     return self.close(token);
                 }
@@ -408,8 +416,8 @@ impl Server {
         }
     }
 
-    /// Checks the limit of open files. The launcher holds each container's exit file open, and also its status pipe
-    /// until the command has started.
+    /// Checks the limit of open files. The launcher holds each container's exit file open, and also
+    /// its status pipe until the command has started.
     fn check_open_files(&self) -> Result<(), (RefusalCode, String)> {
         let (_, max_files) = self.child_context.open_files;
         let live = self.table.live_count();
@@ -435,9 +443,9 @@ impl Server {
         }
     }
 
-    /// Forks a helper that starts a command, such as a health check, in a running container. Neither process is added
-    /// to the table of containers, so `reap` ignores their exits. The client learns how the command went from a socket
-    /// that it passed with the request.
+    /// Forks a helper that starts a command, such as a health check, in a running container.
+    /// Neither process is added to the table of containers, so `reap` ignores their exits. The
+    /// client learns how the command went from a socket that it passed with the request.
     fn enter(&mut self, mut call: EnterCall, descriptors: Vec<OwnedFd>) -> CallReply {
         let mut base_environment = BaseEnvironment::Empty;
         if !call.container.is_empty() {
@@ -494,7 +502,8 @@ impl Server {
             }
         };
         let token = self.next_token();
-        // Register the pipe with epoll before the fork, so that nothing can fail once the process exists.
+        // Register the pipe with epoll before the fork, so that nothing can fail once the process
+        // exists.
         if let Err(errno) =
             self.poller.epoll.add(&reader, EpollEvent::new(EpollFlags::EPOLLIN, token))
         {
@@ -509,8 +518,8 @@ impl Server {
             }
         };
         mezzo_fault_points::hit!("launcher.launch.forked");
-        // The start time can be read even if the child has already exited, because its `/proc` entry exists until the
-        // launcher reaps it.
+        // The start time can be read even if the child has already exited, because its `/proc`
+        // entry exists until the launcher reaps it.
         let start_time_ticks = start_time(pid).unwrap_or_else(|error| {
             log_line(format_args!("cannot read the start time of process {pid}: {error}"));
             0
@@ -530,8 +539,9 @@ impl Server {
         CallReply::Done { pid }
     }
 
-    /// Forks the first process of a container. `confinement` holds the container's capabilities and seccomp
-    /// filter if it may be forked from the zygote, a helper process that has both applied already.
+    /// Forks the first process of a container. `confinement` holds the container's capabilities and
+    /// seccomp filter if it may be forked from the zygote, a helper process that has both applied
+    /// already.
     fn start(
         &mut self,
         plan: &ExecPlan,
@@ -556,8 +566,8 @@ impl Server {
                          exited or timed out while creating the container";
                     return Err((RefusalCode::Uncertain, message.to_owned()).into());
                 }
-                // Fork the container directly. That child then applies the capabilities and the seccomp filter itself,
-                // and reports any error.
+                // Fork the container directly. That child then applies the capabilities and the
+                // seccomp filter itself, and reports any error.
                 Err(ZygoteError::Gone) => {}
             }
         }
@@ -630,8 +640,8 @@ impl Server {
         self.after_send(token, flushed);
     }
 
-    /// Handles the result of a send. After a failure, closes the connection. Otherwise makes epoll report writability
-    /// for as long as the connection has queued packets.
+    /// Handles the result of a send. After a failure, closes the connection. Otherwise makes epoll
+    /// report writability for as long as the connection has queued packets.
     fn after_send(&mut self, token: u64, sent: Result<(), ConnectionLost>) {
         if let Err(ConnectionLost(reason)) = sent {
             self.log_limited(format_args!("closed a connection: {reason}"));
@@ -661,8 +671,8 @@ impl Server {
         }
     }
 
-    /// Removes a descriptor from epoll. Closing is not enough: epoll tracks the open file, and a newly forked child may
-    /// hold a copy.
+    /// Removes a descriptor from epoll. Closing is not enough: epoll tracks the open file, and a
+    /// newly forked child may hold a copy.
     fn unwatch(&self, fd: BorrowedFd<'_>) {
         if let Err(errno) = self.poller.epoll.delete(fd) {
             log_line(format_args!("cannot remove a file descriptor from epoll: {errno}"));
@@ -676,8 +686,8 @@ fn epoll_timeout(timeout: Option<Duration>) -> EpollTimeout {
     EpollTimeout::try_from(timeout + Duration::from_millis(1)).unwrap_or(EpollTimeout::MAX)
 }
 
-/// Truncates the error message for a refused request. The message may quote the request, and could then be too large
-/// for a packet.
+/// Truncates the error message for a refused request. The message may quote the request, and could
+/// then be too large for a packet.
 fn shortened(mut message: String) -> String {
     if message.len() > MAX_REFUSAL {
         message.truncate(message.floor_char_boundary(MAX_REFUSAL));

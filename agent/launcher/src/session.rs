@@ -12,7 +12,8 @@ pub struct SessionOptions<'a> {
     pub executable: Option<BorrowedFd<'a>>,
 }
 
-/// A message to the supervisor of a command. A `Resize` must be queued before the supervisor starts.
+/// A message to the supervisor of a command. A `Resize` must be queued before the supervisor
+/// starts.
 #[derive(Clone, Copy, Debug)]
 pub enum InputPacket<'a> {
     /// At most [`InputPacket::DATA_MAX`] bytes for the command.

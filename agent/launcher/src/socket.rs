@@ -41,8 +41,9 @@ fn new_socket() -> io::Result<OwnedFd> {
     Ok(socket(AddressFamily::Unix, SockType::SeqPacket, SockFlag::SOCK_CLOEXEC, None)?)
 }
 
-/// Returns the socket address for `path`. If the path is too long for an address, opens its parent directory and uses
-/// `/proc/self/fd/N/NAME` instead. That directory is returned too, and must stay open while the address is used.
+/// Returns the socket address for `path`. If the path is too long for an address, opens its parent
+/// directory and uses `/proc/self/fd/N/NAME` instead. That directory is returned too, and must stay
+/// open while the address is used.
 fn address(path: &Path) -> io::Result<(UnixAddr, Option<File>)> {
     if path.as_os_str().len() <= MAX_PATH {
         return Ok((UnixAddr::new(path)?, None));

@@ -13,7 +13,8 @@ use crate::client::wait;
 use crate::wire::SocketName;
 use crate::{ClientError, LauncherClient, SocketPair, check_socket};
 
-/// Named sockets, of which the launcher holds copies for the agent's next run. Dropping the store leaves those copies open.
+/// Named sockets, of which the launcher holds copies for the agent's next run. Dropping the store
+/// leaves those copies open.
 #[derive(Debug, Default)]
 pub struct SocketStore(Mutex<State>);
 
@@ -27,8 +28,8 @@ struct State {
 }
 
 impl SocketStore {
-    /// Fetches the sockets of the agent's previous run. The store is empty if no launcher listens at `path`, or if the
-    /// launcher is too old to hold sockets.
+    /// Fetches the sockets of the agent's previous run. The store is empty if no launcher listens
+    /// at `path`, or if the launcher is too old to hold sockets.
     pub fn inherit(path: &Path) -> SocketStore {
         let mut state = State::default();
         if let Ok(client) = LauncherClient::connect(path, drop) {
@@ -51,7 +52,8 @@ impl SocketStore {
         Ok(())
     }
 
-    /// Returns the sockets that the previous run has inserted under this name. The caller inserts them again.
+    /// Returns the sockets that the previous run has inserted under this name. The caller inserts
+    /// them again.
     pub fn take_inherited(&self, name: &str) -> Option<SocketPair> {
         self.0.lock().inherited.remove(name)
     }
@@ -82,7 +84,8 @@ impl SocketStore {
 }
 
 impl State {
-    /// Ignores failures: the sockets work without copies, and the next connection sends all sockets again.
+    /// Ignores failures: the sockets work without copies, and the next connection sends all sockets
+    /// again.
     fn send(&self, name: &str, sockets: &[BorrowedFd<'_>]) {
         if let Some(client) = self.launcher.upgrade() {
             client.hold_sockets(name, sockets, Box::new(drop));

@@ -10,8 +10,9 @@ use crate::client::{ClientError, LauncherClient};
 use crate::container::Event;
 use crate::socket::connect_to;
 
-/// Maximum number of attempts to start the launcher. An attempt can fail because another agent starts a launcher at the
-/// same time, or because a child of a killed launcher briefly holds the lock.
+/// Maximum number of attempts to start the launcher. An attempt can fail because another agent
+/// starts a launcher at the same time, or because a child of a killed launcher briefly holds the
+/// lock.
 const SPAWN_ATTEMPTS: u32 = 3;
 
 /// Settings for finding or starting a launcher.
@@ -23,9 +24,11 @@ pub struct Launcher {
     pub socket: PathBuf,
     /// Log file.
     pub log: Option<PathBuf>,
-    /// The `cgroup.procs` files of the cgroups that the launcher joins, which are outside the agent's cgroups.
+    /// The `cgroup.procs` files of the cgroups that the launcher joins, which are outside the
+    /// agent's cgroups.
     pub cgroup_procs: Vec<PathBuf>,
-    /// Soft and hard open file limits that the launcher starts with. `None` inherits the caller's current limits.
+    /// Soft and hard open file limits that the launcher starts with. `None` inherits the caller's
+    /// current limits.
     pub open_files: Option<(u64, u64)>,
 }
 
@@ -41,11 +44,12 @@ pub enum SpawnError {
 }
 
 impl Launcher {
-    /// Connects to the running launcher or starts a new launcher. The returned flag is `true` if a new launcher was
-    /// started. The new launcher does not know the containers of the previous launcher, so the caller must watch those
-    /// by pidfd.
+    /// Connects to the running launcher or starts a new launcher. The returned flag is `true` if a
+    /// new launcher was started. The new launcher does not know the containers of the previous
+    /// launcher, so the caller must watch those by pidfd.
     ///
-    /// Blocks until the launcher answers, which takes milliseconds. See [`LauncherClient::connect`] for `on_event`.
+    /// Blocks until the launcher answers, which takes milliseconds. See [`LauncherClient::connect`]
+    /// for `on_event`.
     pub fn connect_or_spawn(
         &self,
         on_event: impl FnMut(Event) + Send + 'static,

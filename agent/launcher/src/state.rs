@@ -1,7 +1,9 @@
-//! State that is passed across exec during an upgrade. It is stored in a memfd and refers to descriptors by number.
+//! State that is passed across exec during an upgrade. It is stored in a memfd and refers to
+//! descriptors by number.
 //!
-//! Fields may be added, but never changed or removed. Increase `FORMAT` if an older binary would lose information by
-//! ignoring a new field. `mezzo-launcher --formats` prints the formats that a binary can read.
+//! Fields may be added, but never changed or removed. Increase `FORMAT` if an older binary would
+//! lose information by ignoring a new field. `mezzo-launcher --formats` prints the formats that a
+//! binary can read.
 
 use std::fs::File;
 use std::io;
@@ -14,13 +16,14 @@ use crate::wire::Record;
 /// The format that this binary writes.
 pub const FORMAT: u32 = 1;
 
-/// The state formats that this binary can read. Other versions parse this line, so its form must not change.
+/// The state formats that this binary can read. Other versions parse this line, so its form must
+/// not change.
 static FORMATS: &str = "mezzo-launcher takes up formats 1..1\n";
 
 /// The line that `mezzo-launcher --formats` prints.
 pub fn formats_line() -> &'static str {
-    // Tests edit this string in a copy of the binary to simulate another version. `black_box` makes sure that the
-    // string is read at run time.
+    // Tests edit this string in a copy of the binary to simulate another version. `black_box` makes
+    // sure that the string is read at run time.
     std::hint::black_box(FORMATS)
 }
 
@@ -30,8 +33,8 @@ pub fn parse_formats(line: &str) -> Option<RangeInclusive<u32>> {
     Some(first.parse().ok()?..=last.parse().ok()?)
 }
 
-/// The fields that the saved state has in every format version. They let a binary that cannot read the rest of the
-/// state roll back to the previous binary.
+/// The fields that the saved state has in every format version. They let a binary that cannot read
+/// the rest of the state roll back to the previous binary.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct Envelope {
     #[prost(uint32, tag = "1")]
@@ -70,7 +73,8 @@ pub struct State {
     /// Sequence number of the upgrade request.
     #[prost(uint64, tag = "11")]
     pub sequence: u64,
-    /// Descriptor number of the socket that keeps the agent's API port reserved while the agent is down.
+    /// Descriptor number of the socket that keeps the agent's API port reserved while the agent is
+    /// down.
     #[prost(int32, optional, tag = "12")]
     pub port: Option<i32>,
 }
@@ -94,11 +98,12 @@ pub struct LiveContainer {
     /// The status pipe, if it is still open.
     #[prost(int32, optional, tag = "3")]
     pub status_pipe: Option<i32>,
-    /// The launch failure that the status pipe reported, if any, encoded as a [`Record`] in state `Failed`.
+    /// The launch failure that the status pipe reported, if any, encoded as a [`Record`] in state
+    /// `Failed`.
     #[prost(message, optional, tag = "4")]
     pub failure: Option<Record>,
-    /// The user, restrictions and environment for commands that enter the container. Absent if the launcher did not keep
-    /// them.
+    /// The user, restrictions and environment for commands that enter the container. Absent if the
+    /// launcher did not keep them.
     #[prost(message, optional, tag = "5")]
     pub context: Option<CommandContext>,
 }

@@ -1,5 +1,5 @@
-//! The launcher's table of containers. A container stays in the table from its launch until the agent sends a `Forget`
-//! request.
+//! The launcher's table of containers. A container stays in the table from its launch until the
+//! agent sends a `Forget` request.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
@@ -16,18 +16,19 @@ use crate::wire::RefusalCode;
 /// Maximum number of live containers; each uses one descriptor.
 const MAX_LIVE: usize = 16_384;
 
-/// Maximum number of ended containers. Beyond it the oldest is dropped; its exit file still has the status.
+/// Maximum number of ended containers. Beyond it the oldest is dropped; its exit file still has the
+/// status.
 pub const MAX_ENDED: usize = 4_096;
 
-/// Maximum total size in bytes of the stored [`CommandContext`]s, which hold the user, restrictions and environment for
-/// a container's checks. The limit is needed because frameworks choose the environments, and no task is charged for
-/// this memory. Beyond the limit, a context is stored without its environment, which each check then reads from the
-/// container's first process.
+/// Maximum total size in bytes of the stored [`CommandContext`]s, which hold the user, restrictions
+/// and environment for a container's checks. The limit is needed because frameworks choose the
+/// environments, and no task is charged for this memory. Beyond the limit, a context is stored
+/// without its environment, which each check then reads from the container's first process.
 const MAX_CONTEXT_BYTES: usize = 128 * 1024 * 1024;
 
-/// Size limit in bytes for each new command context once [`MAX_CONTEXT_BYTES`] is reached. The environment
-/// and the seccomp filter do not count. A larger context is not stored, so the agent must send it with each
-/// health check.
+/// Size limit in bytes for each new command context once [`MAX_CONTEXT_BYTES`] is reached. The
+/// environment and the seccomp filter do not count. A larger context is not stored, so the agent
+/// must send it with each health check.
 const MAX_SMALL_CONTEXT: usize = 8 * 1024;
 
 /// State that only a live container has.
@@ -55,7 +56,8 @@ pub(crate) struct Table {
     last_end_sequence: u64,
     /// Total size in bytes of all stored command contexts.
     context_bytes: usize,
-    /// The seccomp filter of the latest launch. Later containers with an equal filter share this buffer.
+    /// The seccomp filter of the latest launch. Later containers with an equal filter share this
+    /// buffer.
     filter: Bytes,
 }
 
@@ -69,8 +71,8 @@ pub(crate) struct LiveEntry<'a> {
 }
 
 impl Table {
-    /// Checks that a new container with this id can be added: the id is unused, and the limit on running containers is
-    /// not reached.
+    /// Checks that a new container with this id can be added: the id is unused, and the limit on
+    /// running containers is not reached.
     pub fn check_new(&self, id: &str) -> Result<(), (RefusalCode, String)> {
         if let Some(entry) = self.entries.get(id) {
             let state =
@@ -103,10 +105,11 @@ impl Table {
 
     fn admit_context(&mut self, mut context: CommandContext) -> Option<CommandContext> {
         if self.context_bytes + context.size() > MAX_CONTEXT_BYTES {
-            // The memory limit for contexts is reached. Drop the environment, but keep the user and the restrictions.
-            // Otherwise containers with large environments could use up the limit, and so weaken the isolation of other
-            // containers' health checks. The size check below excludes the seccomp filter, because filters come from
-            // the operator, not from frameworks.
+            // The memory limit for contexts is reached. Drop the environment, but keep the user and
+            // the restrictions. Otherwise containers with large environments could use up the
+            // limit, and so weaken the isolation of other containers' health checks. The size check
+            // below excludes the seccomp filter, because filters come from the operator, not from
+            // frameworks.
             context.environment = Vec::new();
             if context.size() - context.system_calls.len() > MAX_SMALL_CONTEXT {
                 return None;
@@ -121,7 +124,8 @@ impl Table {
         Some(context)
     }
 
-    /// Returns the user, restrictions and environment that a live container's command was launched with.
+    /// Returns the user, restrictions and environment that a live container's command was launched
+    /// with.
     pub fn context(&self, id: &str) -> Result<&CommandContext, (RefusalCode, String)> {
         self.live_pid(id)?;
         let live = self.entries.get(id).and_then(|entry| entry.live.as_ref());
@@ -134,8 +138,8 @@ impl Table {
         })
     }
 
-    /// Updates a container's state with the launch outcome that its status pipe reported. Returns the container if its
-    /// command has just started.
+    /// Updates a container's state with the launch outcome that its status pipe reported. Returns
+    /// the container if its command has just started.
     pub fn report(&mut self, id: &str, report: Report) -> Option<&Container> {
         let entry = self.entries.get_mut(id)?;
         let live = entry.live.as_mut()?;
@@ -148,8 +152,8 @@ impl Table {
                 live.failure = Some(failure);
                 None
             }
-            // Containers never send `Ended`. Only `mezzo-check`, which supervises a check's command, sends it, directly
-            // to the agent.
+            // Containers never send `Ended`. Only `mezzo-check`, which supervises a check's
+            // command, sends it, directly to the agent.
             Report::Ended(_) => None,
         }
     }
@@ -159,7 +163,8 @@ impl Table {
         self.by_pid.get(&pid).cloned()
     }
 
-    /// Records that the first process was reaped with this raw wait status. Returns the ended container.
+    /// Records that the first process was reaped with this raw wait status. Returns the ended
+    /// container.
     pub fn reaped(&mut self, pid: i32, status: i32) -> Option<&Container> {
         let id = self.by_pid.remove(&pid)?;
         let entry = self.entries.get_mut(&id)?;
@@ -173,7 +178,8 @@ impl Table {
                 errno: 0,
                 status: Some(status),
             }),
-            // If the exit file is unreadable, report the status of `mezzo-init` instead, as if the file held no status.
+            // If the exit file is unreadable, report the status of `mezzo-init` instead, as if the
+            // file held no status.
             _ => match read_exit_file(&live.exit_file) {
                 Ok(Some(status)) => ContainerState::Exited { status, recorded: true },
                 Ok(None) | Err(_) => ContainerState::Exited { status, recorded: false },
@@ -202,8 +208,8 @@ impl Table {
         Ok(())
     }
 
-    /// Returns the pid of a live container's first process. The pid is safe to signal, because the kernel does not
-    /// reuse it before the launcher has reaped the process.
+    /// Returns the pid of a live container's first process. The pid is safe to signal, because the
+    /// kernel does not reuse it before the launcher has reaped the process.
     pub fn live_pid(&self, id: &str) -> Result<i32, (RefusalCode, String)> {
         let entry = self.entries.get(id).ok_or_else(|| unknown_container(id))?;
         if entry.live.is_none() {

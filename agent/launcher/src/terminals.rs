@@ -1,7 +1,8 @@
 //! Private pseudo-terminals for a container.
 //!
-//! In the host's `/dev/pts`, a task could open the terminals of all processes of its user. It could also use up the
-//! terminals that the kernel reserves for logins on the host (`kernel.pty.reserve`).
+//! In the host's `/dev/pts`, a task could open the terminals of all processes of its user. It could
+//! also use up the terminals that the kernel reserves for logins on the host
+//! (`kernel.pty.reserve`).
 
 use nix::errno::Errno;
 use nix::mount::{MsFlags, mount};
@@ -22,8 +23,9 @@ pub(crate) fn mount_terminals(root: u32) -> Result<(), Errno> {
 /// Replaces the host's terminals in a container that keeps the host's `/dev`.
 pub(crate) fn replace_host_terminals() -> Result<(), Errno> {
     mount_terminals(0)?;
-    // Usually `/dev/ptmx` is a device node, which creates its terminals in the adjacent `pts`. LXC instead bind-mounts
-    // `/dev/pts/ptmx` there, and that file would keep creating terminals in the host's `/dev/pts`.
+    // Usually `/dev/ptmx` is a device node, which creates its terminals in the adjacent `pts`. LXC
+    // instead bind-mounts `/dev/pts/ptmx` there, and that file would keep creating terminals in the
+    // host's `/dev/pts`.
     if statfs("/dev/ptmx")?.filesystem_type() == DEVPTS_SUPER_MAGIC {
         mount(Some("/dev/pts/ptmx"), "/dev/ptmx", NONE, MsFlags::MS_BIND, NONE)?;
     }

@@ -46,8 +46,9 @@ pub enum UpgradeError {
 }
 
 impl Launcher {
-    /// Upgrades the running launcher in place if it differs from `self.program`, keeping all containers and
-    /// connections. After an error other than [`ClientError::Disconnected`], the old launcher keeps running.
+    /// Upgrades the running launcher in place if it differs from `self.program`, keeping all
+    /// containers and connections. After an error other than [`ClientError::Disconnected`], the old
+    /// launcher keeps running.
     ///
     /// Blocks for milliseconds.
     pub fn upgrade(&self, client: &LauncherClient) -> Result<Upgrade, UpgradeError> {
@@ -61,7 +62,8 @@ impl Launcher {
         if has_same_content(&program, &running_program).map_err(compare_error)? {
             return Ok(Upgrade::Current);
         }
-        // Ask the new binary which state formats it can read. This also proves that the binary can run on this machine.
+        // Ask the new binary which state formats it can read. This also proves that the binary can
+        // run on this machine.
         let mut command = Command::new(format!("/proc/self/fd/{}", program.as_raw_fd()));
         command.arg("--formats").env_clear().stdin(Stdio::null());
         let output =

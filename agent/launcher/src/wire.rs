@@ -1,20 +1,20 @@
-//! The protobuf messages between agent and launcher. During an upgrade a new agent talks to an old launcher,
-//! so fields may be added but never changed or removed.
+//! The protobuf messages between agent and launcher. During an upgrade a new agent talks to an old
+//! launcher, so fields may be added but never changed or removed.
 //!
-//! Only [`LauncherClient`](crate::LauncherClient) speaks this protocol, so it is not part of `proto/`. File
-//! descriptors are sent with a request as ancillary data. [`LaunchFiles`](crate::LaunchFiles) defines their order for a
-//! launch.
+//! Only [`LauncherClient`](crate::LauncherClient) speaks this protocol, so it is not part of
+//! `proto/`. File descriptors are sent with a request as ancillary data.
+//! [`LaunchFiles`](crate::LaunchFiles) defines their order for a launch.
 
 use mezzo_agent_container::{ProcessSpec, ResourceLimit};
 
 use crate::features::Features;
 
-/// Number of descriptors that precede the `cgroup.procs` descriptors in an `EnterSpec` request: the pidfd of the
-/// process to join, stdin and the report socket.
+/// Number of descriptors that precede the `cgroup.procs` descriptors in an `EnterSpec` request: the
+/// pidfd of the process to join, stdin and the report socket.
 pub const ENTER_DESCRIPTORS: usize = 3;
 
-/// Maximum number of cgroups that a container joins. With cgroup v1 it joins one for each controller, and there are
-/// about a dozen controllers.
+/// Maximum number of cgroups that a container joins. With cgroup v1 it joins one for each
+/// controller, and there are about a dozen controllers.
 pub const MAX_CGROUPS: usize = 16;
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -41,27 +41,29 @@ pub enum Call {
     Shutdown(Empty),
     #[prost(message, tag = "8")]
     Hello(Empty),
-    /// Upgrades the launcher in place. The request carries one descriptor, the new launcher binary. The launcher
-    /// executes that binary, which then sends the reply.
+    /// Upgrades the launcher in place. The request carries one descriptor, the new launcher binary.
+    /// The launcher executes that binary, which then sends the reply.
     #[prost(message, tag = "9")]
     Upgrade(Empty),
-    /// Starts a container. To support a new kind of container, add a flag to [`Features`] instead of a new request
-    /// type.
+    /// Starts a container. To support a new kind of container, add a flag to [`Features`] instead
+    /// of a new request type.
     #[prost(message, tag = "14")]
     Launch(ProcessSpec),
     /// Runs a command in a container that exists.
     #[prost(message, tag = "15")]
     Enter(EnterCall),
-    /// Asks the launcher to keep the socket sent with this request open, so that the agent's API port stays reserved
-    /// while the agent is down. Replaces the socket of an earlier `HoldPort`.
+    /// Asks the launcher to keep the socket sent with this request open, so that the agent's API
+    /// port stays reserved while the agent is down. Replaces the socket of an earlier `HoldPort`.
     #[prost(message, tag = "16")]
     HoldPort(Empty),
-    /// Asks the launcher to hold the sockets sent with this request under a name. Without sockets, closes the sockets of
-    /// that name. The first such request of a connection closes the sockets of earlier connections.
+    /// Asks the launcher to hold the sockets sent with this request under a name. Without sockets,
+    /// closes the sockets of that name. The first such request of a connection closes the sockets
+    /// of earlier connections.
     #[prost(message, tag = "17")]
     HoldSockets(SocketName),
-    /// Asks for the held sockets whose name follows the given name. The request carries a packet socket, on which the
-    /// launcher sends their [`SocketName`] with copies before it replies. After the last name it sends nothing.
+    /// Asks for the held sockets whose name follows the given name. The request carries a packet
+    /// socket, on which the launcher sends their [`SocketName`] with copies before it replies.
+    /// After the last name it sends nothing.
     #[prost(message, tag = "18")]
     NextSockets(SocketName),
 }
@@ -104,7 +106,8 @@ pub struct EnterCall {
     /// Absolute working directory inside the container.
     #[prost(bytes = "vec", tag = "7")]
     pub directory: Vec<u8>,
-    /// Name of the file in `directory` for the command's stdout and stderr. If empty, both go to the stdin descriptor.
+    /// Name of the file in `directory` for the command's stdout and stderr. If empty, both go to
+    /// the stdin descriptor.
     #[prost(bytes = "vec", tag = "8")]
     pub output: Vec<u8>,
     /// Capability bounding set. If absent, all capabilities are kept.
@@ -117,14 +120,14 @@ pub struct EnterCall {
     #[prost(uint64, tag = "11")]
     pub features: u64,
     /// If not empty, the command gets the user, groups, capabilities and seccomp filter from the
-    /// [`CommandContext`](crate::context::CommandContext) of this container instead of from this message. `environment`
-    /// is added to the variables of that context.
+    /// [`CommandContext`](crate::context::CommandContext) of this container instead of from this
+    /// message. `environment` is added to the variables of that context.
     #[prost(string, tag = "12")]
     pub container: String,
     #[prost(bool, tag = "13")]
     pub no_new_privileges: bool,
-    /// If true, the command also enters the user namespace of the target process. `uid`, `gid` and `groups` are host
-    /// ids even then.
+    /// If true, the command also enters the user namespace of the target process. `uid`, `gid` and
+    /// `groups` are host ids even then.
     #[prost(bool, tag = "14")]
     pub user_namespace: bool,
     /// Working directory of the command. If empty, the command runs in `directory`.
@@ -223,7 +226,8 @@ pub enum RefusalCode {
     Unspecified = 0,
     /// The request is malformed or invalid.
     Invalid = 1,
-    /// A container with this id exists: it is live, or it has ended and the agent has not sent `Forget` yet.
+    /// A container with this id exists: it is live, or it has ended and the agent has not sent
+    /// `Forget` yet.
     Exists = 2,
     /// No container has this id.
     Unknown = 3,
@@ -265,8 +269,8 @@ pub struct Record {
     /// Raw wait status, for `Exited`, and for `Failed` if the process died without a report.
     #[prost(int32, optional, tag = "5")]
     pub status: Option<i32>,
-    /// Only for `Exited`: true if `status` is the command's status from the exit file, false if it is the status of
-    /// `mezzo-init`.
+    /// Only for `Exited`: true if `status` is the command's status from the exit file, false if it
+    /// is the status of `mezzo-init`.
     #[prost(bool, tag = "6")]
     pub recorded: bool,
     #[prost(uint32, tag = "7")]

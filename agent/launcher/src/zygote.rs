@@ -1,10 +1,13 @@
-//! The zygote: a process that has the default capabilities and seccomp filter. It forks containers, which inherit both.
+//! The zygote: a process that has the default capabilities and seccomp filter. It forks containers,
+//! which inherit both.
 //!
-//! Installing a seccomp filter takes as long as setting up all mounts of a container, while inheriting it is free. The
-//! launcher cannot install the filter on itself, because some containers need a different filter or no filter.
+//! Installing a seccomp filter takes as long as setting up all mounts of a container, while
+//! inheriting it is free. The launcher cannot install the filter on itself, because some containers
+//! need a different filter or no filter.
 //!
-//! The launcher validates each launch request and forwards it in encoded form. The zygote forks first and the child
-//! decodes the request, which avoids copy-on-write page faults. The zygote replies with a pid or a negative errno.
+//! The launcher validates each launch request and forwards it in encoded form. The zygote forks
+//! first and the child decodes the request, which avoids copy-on-write page faults. The zygote
+//! replies with a pid or a negative errno.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -35,7 +38,8 @@ const ALL_CAPABILITIES: u64 = u64::MAX;
 /// The agent has two default seccomp filters, and each filter needs its own zygote.
 const MAX_ZYGOTES: usize = 2;
 
-/// Reply timeout, so that a stopped zygote cannot block the launcher. A fork takes less than a millisecond.
+/// Reply timeout, so that a stopped zygote cannot block the launcher. A fork takes less than a
+/// millisecond.
 const REPLY_TIMEOUT: TimeVal = TimeVal::new(5, 0);
 
 /// Capabilities and seccomp filter that all containers of a zygote share.
@@ -46,8 +50,8 @@ pub(crate) struct ZygoteConfinement {
 }
 
 impl ZygoteConfinement {
-    /// Returns the capabilities and the seccomp filter that the container would inherit from a zygote. Returns `None`
-    /// if the container cannot be forked from a zygote.
+    /// Returns the capabilities and the seccomp filter that the container would inherit from a
+    /// zygote. Returns `None` if the container cannot be forked from a zygote.
     pub fn of(spec: &ProcessSpec) -> Option<ZygoteConfinement> {
         // Init cannot keep a capability that is missing from the zygote's bounding set.
         let lacks_kill = init_needs_kill(spec) && spec.capabilities() & CAP_KILL == 0;
@@ -59,8 +63,8 @@ impl ZygoteConfinement {
     }
 
     fn apply(&self) -> io::Result<()> {
-        // Leave the launcher's session keyring now, so that containers do not inherit its keys. They cannot leave it
-        // themselves, because the inherited seccomp filter blocks keyctl(2).
+        // Leave the launcher's session keyring now, so that containers do not inherit its keys.
+        // They cannot leave it themselves, because the inherited seccomp filter blocks keyctl(2).
         join_new_session_keyring()?;
         bound_capabilities(self.capabilities)?;
         filter_system_calls(&self.system_calls)
@@ -136,8 +140,9 @@ impl Zygote {
         }
     }
 
-    /// Asks the zygote to fork the first process of a container, and returns the pid. The process becomes a child of
-    /// the launcher. `request` and `descriptors` are the raw launch request and the files that came with it.
+    /// Asks the zygote to fork the first process of a container, and returns the pid. The process
+    /// becomes a child of the launcher. `request` and `descriptors` are the raw launch request and
+    /// the files that came with it.
     fn launch<'a>(
         &self,
         request: &[u8],
@@ -162,8 +167,9 @@ impl Zygote {
 
 impl Drop for Zygote {
     fn drop(&mut self) {
-        // Kill the zygote instead of only closing its socket. An unresponsive zygote, for example after SIGSTOP, could
-        // wake up later and fork a container whose request the launcher has already given up.
+        // Kill the zygote instead of only closing its socket. An unresponsive zygote, for example
+        // after SIGSTOP, could wake up later and fork a container whose request the launcher has
+        // already given up.
         let _ = self.process.signal(Signal::SIGKILL as i32);
     }
 }
@@ -191,14 +197,15 @@ fn event_loop(socket: &OwnedFd, child_context: &ChildContext) -> io::Result<()> 
     }
 }
 
-/// Runs in a container's first process. Returns `None` for an invalid request, which the launcher never forwards.
+/// Runs in a container's first process. Returns `None` for an invalid request, which the launcher
+/// never forwards.
 fn run(request: &[u8], descriptors: Vec<OwnedFd>, child_context: &ChildContext) -> Option<i32> {
     let (request, mut descriptors) = parse_packet::<Request>(request, descriptors).ok()??;
     let status = descriptors.pop()?;
     let Call::Launch(mut spec) = request.call? else { return None };
-    // Do not apply the seccomp filter and the capability bounding set again: this process has inherited both from the
-    // zygote. The exception is a container with a user namespace, because entering the namespace resets the bounding
-    // set.
+    // Do not apply the seccomp filter and the capability bounding set again: this process has
+    // inherited both from the zygote. The exception is a container with a user namespace, because
+    // entering the namespace resets the bounding set.
     spec.system_calls.clear();
     if let Some(confinement) = spec.confinement.as_mut().filter(|_| !spec.user_namespace) {
         confinement.capabilities = ALL_CAPABILITIES;

@@ -6,7 +6,8 @@ use std::net::Ipv4Addr;
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 
-/// The agent's place in the cluster network. Running containers keep their network after every assignment.
+/// The agent's place in the cluster network. Running containers keep their network after every
+/// assignment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Assignment {
     /// The cluster has no cluster network.
@@ -19,7 +20,8 @@ pub enum Assignment {
 /// Settings of the cluster network. The agent stores them as JSON.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterSettings {
-    /// The range of the stable addresses. The host refuses connections that still have such a destination.
+    /// The range of the stable addresses. The host refuses connections that still have such a
+    /// destination.
     pub stable_range: Ipv4Net,
     /// True if containers allow only their own role by default.
     pub isolate_roles: bool,

@@ -3,7 +3,8 @@
 use tokio::task::JoinHandle;
 use tracing::Span;
 
-/// Runs `work` outside of the runtime's threads. Changes to links wait for a lock that the whole kernel shares.
+/// Runs `work` outside of the runtime's threads. Changes to links wait for a lock that the whole
+/// kernel shares.
 pub(crate) async fn unblock<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     let span = Span::current();
     join(tokio::task::spawn_blocking(move || span.in_scope(work))).await

@@ -61,7 +61,8 @@ use crate::links::Links;
 use crate::namespace::Namespace;
 use crate::{Bandwidth, ClusterSettings, Config, Membership, NetworkError, Services};
 
-/// Time for the kernel to remove a veth pair along with its namespace, which is much cheaper than deleting the pair.
+/// Time for the kernel to remove a veth pair along with its namespace, which is much cheaper than
+/// deleting the pair.
 const LINK_GRACE: Duration = Duration::from_secs(1);
 
 pub(crate) struct Bridge {
@@ -72,7 +73,8 @@ pub(crate) struct Bridge {
     state: Mutex<State>,
     conntrack: Conntrack,
     problem: watch::Sender<Option<String>>,
-    /// Keeps the problem across a restart, after which schedulers would otherwise use the broken network.
+    /// Keeps the problem across a restart, after which schedulers would otherwise use the broken
+    /// network.
     problem_file: PathBuf,
     /// Makes the monitor probe soon.
     probe_request: Arc<Notify>,
@@ -98,8 +100,8 @@ impl State {
 }
 
 impl Bridge {
-    /// Returns the bridge network and the cluster network. Changes nothing on the host yet. `store_dir` distinguishes
-    /// the agents of a machine. Files are kept beside `namespace_dir`.
+    /// Returns the bridge network and the cluster network. Changes nothing on the host yet.
+    /// `store_dir` distinguishes the agents of a machine. Files are kept beside `namespace_dir`.
     pub(crate) fn pair(
         config: &Config,
         store_dir: &Path,
@@ -203,7 +205,8 @@ impl Bridge {
         Ok(lease)
     }
 
-    /// Removes the mappings and frees the address at once. The links follow after [`LINK_GRACE`] at the latest.
+    /// Removes the mappings and frees the address at once. The links follow after [`LINK_GRACE`] at
+    /// the latest.
     pub(crate) fn detach(self: &Arc<Self>, lease: &Lease) {
         let gateway = {
             let State { pool, host, cluster, .. } = &mut *self.state.lock();
@@ -242,7 +245,8 @@ impl Bridge {
     fn delete_links(&self, gateway: Gateway, number: u32) -> io::Result<()> {
         let mut links = Links::open()?;
         let indexes = veth::existing(&mut links, gateway, number)?;
-        // The names may belong to the next container by now. Links that are created after this check get new indexes.
+        // The names may belong to the next container by now. Links that are created after this
+        // check get new indexes.
         let state = self.state.lock();
         let is_unused = state.host.is_some() && !state.pool.contains(number);
         drop(state);

@@ -1,4 +1,5 @@
-//! Networks of CNI plugins, following the [specification](https://www.cni.dev/docs/spec/) up to version 1.0.
+//! Networks of CNI plugins, following the [specification](https://www.cni.dev/docs/spec/) up to
+//! version 1.0.
 //!
 //! - `definition`: the operator's configuration files, and the input for the plugins.
 //! - `process`: one run of a plugin.
@@ -25,10 +26,12 @@ use crate::namespace::is_pinned;
 use crate::services::{DNS_PORT, LOCAL_ADDRESS};
 use crate::{Attachment, Config, Dns, Interface, NetworkError, PluginError, Request};
 
-/// Maximum number of plugins that run at once. A restart would otherwise start a process for every container.
+/// Maximum number of plugins that run at once. A restart would otherwise start a process for every
+/// container.
 const MAX_PROCESSES: usize = 32;
 
-/// One interface of a container. It has a copy of the network's definition, which the operator may change or delete.
+/// One interface of a container. It has a copy of the network's definition, which the operator may
+/// change or delete.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Endpoint {
     network: String,
@@ -73,7 +76,8 @@ impl Cni {
         unblock(move || definition::read_all(&directory)).await
     }
 
-    /// Reads the current definitions, and returns an endpoint for each network of `request`. Runs no plugin.
+    /// Reads the current definitions, and returns an endpoint for each network of `request`. Runs
+    /// no plugin.
     pub(crate) async fn plan(&self, request: &Request) -> Result<Vec<Endpoint>, NetworkError> {
         let definitions = self.definitions().await;
         let mut endpoints = Vec::new();
@@ -87,7 +91,8 @@ impl Cni {
         Ok(endpoints)
     }
 
-    /// Runs ADD, and stores the results in `endpoints`. The first network with DNS settings provides them.
+    /// Runs ADD, and stores the results in `endpoints`. The first network with DNS settings
+    /// provides them.
     pub(crate) async fn add(
         &self,
         id: &str,
@@ -127,11 +132,13 @@ impl Cni {
         Ok(())
     }
 
-    /// Runs DEL in reverse order, and keeps only the endpoints that need another attempt. Continues after a failure,
-    /// so that a broken plugin does not keep the other plugins from freeing addresses and ports.
+    /// Runs DEL in reverse order, and keeps only the endpoints that need another attempt. Continues
+    /// after a failure, so that a broken plugin does not keep the other plugins from freeing
+    /// addresses and ports.
     pub(crate) async fn delete(&self, id: &str, endpoints: &mut Vec<Endpoint>) {
         for mut endpoint in std::mem::take(endpoints).into_iter().rev() {
-            // A retry skips the plugins that have succeeded, because their resources may have a new owner by then.
+            // A retry skips the plugins that have succeeded, because their resources may have a new
+            // owner by then.
             for plugin in std::mem::take(&mut endpoint.plugins).into_iter().rev() {
                 if log_failure(self.run("DEL", id, &endpoint, &plugin).await).is_none() {
                     endpoint.plugins.insert(0, plugin);
@@ -143,7 +150,8 @@ impl Cni {
         }
     }
 
-    /// Kills the plugins of the agent's previous run. They may hang, or complete an ADD after the DEL of this run.
+    /// Kills the plugins of the agent's previous run. They may hang, or complete an ADD after the
+    /// DEL of this run.
     pub(crate) fn kill_orphaned_plugins(&self) {
         process::kill_all(&self.namespace_dir);
     }

@@ -9,11 +9,13 @@ use ipnet::{Ipv4Net, Ipv6Net};
 /// Settings of [`Networks`](crate::Networks).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
-    /// IPv4 addresses of the bridge network, at least a /30. `None` selects a private /20 that the host does not use.
+    /// IPv4 addresses of the bridge network, at least a /30. `None` selects a private /20 that the
+    /// host does not use.
     pub bridge_subnet: Option<Ipv4Net>,
     /// IPv6 addresses of the built-in networks. `None` disables IPv6.
     pub bridge_subnet_v6: Option<Ipv6Net>,
-    /// Directory of the `.conf`, `.conflist` and `.json` files that define CNI networks. `None` disables CNI.
+    /// Directory of the `.conf`, `.conflist` and `.json` files that define CNI networks. `None`
+    /// disables CNI.
     pub cni_config_dir: Option<PathBuf>,
     /// Directories to search for CNI plugins.
     pub cni_plugin_dirs: Vec<PathBuf>,
@@ -22,7 +24,8 @@ pub struct Config {
 }
 
 impl Config {
-    /// Returns the upper half of the IPv6 subnet, if that is so large that the bridge network never gets there.
+    /// Returns the upper half of the IPv6 subnet, if that is so large that the bridge network never
+    /// gets there.
     pub(crate) fn cluster_subnet_v6(&self) -> Option<Ipv6Net> {
         const PREFIX_LEN_MAX: u8 = 96;
         let subnet =
@@ -45,7 +48,8 @@ impl Default for Config {
     }
 }
 
-/// Returns the `PATH` for child processes. The agent's own `PATH` may lack the directories of `nft` and `iptables`.
+/// Returns the `PATH` for child processes. The agent's own `PATH` may lack the directories of `nft`
+/// and `iptables`.
 pub(crate) fn search_path() -> OsString {
     let mut path = std::env::var_os("PATH")
         .filter(|path| !path.is_empty())

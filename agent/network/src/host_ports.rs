@@ -1,7 +1,8 @@
 //! Reservations of mapped ports on the host.
 //!
-//! A mapping diverts packets before they reach a socket, so it would silently take over the port of a service on the
-//! host. A bound socket detects that conflict, and also keeps later services and other agents away from the port.
+//! A mapping diverts packets before they reach a socket, so it would silently take over the port of
+//! a service on the host. A bound socket detects that conflict, and also keeps later services and
+//! other agents away from the port.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -16,8 +17,8 @@ use crate::error::failed_to;
 use crate::links::Links;
 use crate::{NetworkError, PortMapping, Protocol, Request};
 
-/// Pause before a taken port is tried again. A plugin process that is just starting has copies of the agent's
-/// descriptors, and so can hold the port of an ended container for a moment.
+/// Pause before a taken port is tried again. A plugin process that is just starting has copies of
+/// the agent's descriptors, and so can hold the port of an ended container for a moment.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Reserves all host ports of `request`, or none.
@@ -36,8 +37,8 @@ pub(crate) async fn reserve_all(request: &Request) -> Result<Vec<Socket>, Networ
     }
 }
 
-/// Checks that the host has `address`. A `bind` proves nothing: it also accepts broadcast addresses, and with
-/// `ip_nonlocal_bind` the addresses of other machines.
+/// Checks that the host has `address`. A `bind` proves nothing: it also accepts broadcast
+/// addresses, and with `ip_nonlocal_bind` the addresses of other machines.
 fn check_address(address: IpAddr) -> Result<(), NetworkError> {
     let link = Links::open().and_then(|mut links| links.with_address(address));
     match link.map_err(failed_to("list the host's addresses"))? {
@@ -73,7 +74,8 @@ fn bind(address: IpAddr, port: u16, protocol: Protocol) -> io::Result<Socket> {
     socket.set_reuse_address(is_tcp)?;
     socket.bind(&address.into())?;
     if is_tcp {
-        // With `SO_REUSEADDR`, only `listen` claims the port. After `shutdown` the socket is still bound.
+        // With `SO_REUSEADDR`, only `listen` claims the port. After `shutdown` the socket is still
+        // bound.
         socket.listen(0)?;
         socket.set_reuse_address(false)?;
         socket.shutdown(Shutdown::Read)?;

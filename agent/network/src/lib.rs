@@ -1,15 +1,17 @@
-//! Network namespaces for containers: the built-in bridge and cluster networks, and networks of CNI plugins. This crate
-//! knows nothing about tasks. `docs/internals/networks.md` explains the design.
+//! Network namespaces for containers: the built-in bridge and cluster networks, and networks of CNI
+//! plugins. This crate knows nothing about tasks. `docs/internals/networks.md` explains the design.
 //!
-//! [`Networks::attach`] turns a [`Request`] into a namespace that a process can enter, and [`Networks::detach`]
-//! removes it. The kernel carries all traffic, so it continues while the agent is down. [`Networks::recover`] resumes
-//! after a restart.
+//! [`Networks::attach`] turns a [`Request`] into a namespace that a process can enter, and
+//! [`Networks::detach`] removes it. The kernel carries all traffic, so it continues while the agent
+//! is down. [`Networks::recover`] resumes after a restart.
 //!
 //! # Modules
-//! - Interface: `networks`, `config`, `request`, `assignment` (the master's part), `error`, `services` (DNS and the agent's API).
+//! - Interface: `networks`, `config`, `request`, `assignment` (the master's part), `error`,
+//!   `services` (DNS and the agent's API).
 //! - Kinds of networks: `bridge` (both built-in networks), `cni`.
 //! - Shared by both: `namespace`, `host_ports`, `records` (the stored state), `blocking`.
-//! - Kernel access: `netlink` (requests and replies), `links` (interfaces, addresses and routes), `nftables`, `sysctl`.
+//! - Kernel access: `netlink` (requests and replies), `links` (interfaces, addresses and routes),
+//!   `nftables`, `sysctl`.
 
 mod assignment;
 mod blocking;

@@ -108,7 +108,8 @@ impl Links {
         optional(libc::ENODEV, self.0.request(Message::DelLink(message), 0)).map(drop)
     }
 
-    /// Adds an address unless the link has it. Skips IPv6's duplicate address detection, which takes a second.
+    /// Adds an address unless the link has it. Skips IPv6's duplicate address detection, which
+    /// takes a second.
     pub(crate) fn add_address(&mut self, index: u32, address: IpNet) -> io::Result<()> {
         let mut message = AddressMessage::default();
         message.header.family = family(address.addr());
@@ -137,7 +138,8 @@ impl Links {
         self.create(Message::NewRoute(message))
     }
 
-    /// Adds a route to the single address `peer`, which the host contacts from its own address `source`.
+    /// Adds a route to the single address `peer`, which the host contacts from its own address
+    /// `source`.
     pub(crate) fn add_peer_route(
         &mut self,
         index: u32,
@@ -148,7 +150,8 @@ impl Links {
         message.header.scope = RouteScope::Link;
         message.header.destination_prefix_length = IpNet::from(peer).prefix_len();
         message.attributes.push(RouteAttribute::Destination(peer.into()));
-        // IPv6 selects the closest address by itself, and rejects a source that was added only a moment ago.
+        // IPv6 selects the closest address by itself, and rejects a source that was added only a
+        // moment ago.
         if source.is_ipv4() {
             message.attributes.push(RouteAttribute::PrefSource(source.into()));
         }

@@ -1,7 +1,8 @@
 //! Network namespaces, and the bind mounts (*pins*) that give them a path.
 //!
-//! A namespace is pinned only if a CNI plugin or a restarted agent must enter it. Every mount slows down the creation
-//! of mount namespaces, and an unpinned namespace disappears with its last process even if the agent is down.
+//! A namespace is pinned only if a CNI plugin or a restarted agent must enter it. Every mount slows
+//! down the creation of mount namespaces, and an unpinned namespace disappears with its last
+//! process even if the agent is down.
 
 use std::fs::{self, DirBuilder, File};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
@@ -22,8 +23,9 @@ use crate::sysctl;
 pub struct Namespace(File);
 
 impl Namespace {
-    /// Creates a namespace with a loopback interface, in which every user may bind low ports and send pings. A
-    /// container with its own user namespace has no capabilities here that would allow either.
+    /// Creates a namespace with a loopback interface, in which every user may bind low ports and
+    /// send pings. A container with its own user namespace has no capabilities here that would
+    /// allow either.
     pub(crate) fn create() -> io::Result<Self> {
         on_temporary_thread(|| {
             unshare(CloneFlags::CLONE_NEWNET)?;
@@ -72,12 +74,14 @@ impl From<Namespace> for OwnedFd {
     }
 }
 
-/// Returns whether a namespace is mounted at `path`. After a reboot, at most the empty file remains.
+/// Returns whether a namespace is mounted at `path`. After a reboot, at most the empty file
+/// remains.
 pub(crate) fn is_pinned(path: &Path) -> bool {
     statfs(path).is_ok_and(|status| status.filesystem_type() == NSFS_MAGIC)
 }
 
-/// Removes a pin if it exists. Deleting the file also removes the copies of the mount in other mount namespaces.
+/// Removes a pin if it exists. Deleting the file also removes the copies of the mount in other
+/// mount namespaces.
 pub(crate) fn unpin(path: &Path) -> io::Result<()> {
     match umount2(path, MntFlags::MNT_DETACH) {
         Ok(()) | Err(Errno::EINVAL) => fs::remove_file(path),
@@ -86,7 +90,8 @@ pub(crate) fn unpin(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Runs `work` on a thread that ends afterwards, so that no other code can run in the wrong namespace.
+/// Runs `work` on a thread that ends afterwards, so that no other code can run in the wrong
+/// namespace.
 fn on_temporary_thread<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
     thread::scope(|scope| {
         let thread = thread::Builder::new().name("netns".to_owned()).spawn_scoped(scope, work)?;

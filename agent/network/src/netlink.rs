@@ -53,8 +53,8 @@ impl Netlink {
         self.receive(select).inspect_err(|_| drain(&self.socket))
     }
 
-    /// Sends messages with their flags in one datagram. Returns the replies up to the first acknowledgement, or up to
-    /// the end of a dump.
+    /// Sends messages with their flags in one datagram. Returns the replies up to the first
+    /// acknowledgement, or up to the end of a dump.
     pub(crate) fn exchange<M>(
         &mut self,
         messages: impl IntoIterator<Item = (M, u16)>,
@@ -116,14 +116,15 @@ impl Netlink {
     }
 }
 
-/// Discards the queued messages. After an overflow, the kernel keeps dropping messages until the socket is empty.
+/// Discards the queued messages. After an overflow, the kernel keeps dropping messages until the
+/// socket is empty.
 pub(crate) fn drain(socket: &Socket) {
     let discard = || socket.recv(&mut [0_u8].as_mut_slice(), libc::MSG_DONTWAIT);
     while optional(libc::ENOBUFS, discard()).is_ok() {}
 }
 
-/// Returns the messages in a datagram. Skips undecodable messages, so that an exotic link or rule of another program
-/// does not fail a whole dump.
+/// Returns the messages in a datagram. Skips undecodable messages, so that an exotic link or rule
+/// of another program does not fail a whole dump.
 fn decode<M: NetlinkDeserializable>(
     mut datagram: &[u8],
 ) -> impl Iterator<Item = NetlinkMessage<M>> {

@@ -28,11 +28,12 @@ use crate::{
     host_ports,
 };
 
-/// Number of retries of a failed DEL. The pauses double from one second, and add up to more than an hour. A plugin
-/// that rejects its configuration never succeeds.
+/// Number of retries of a failed DEL. The pauses double from one second, and add up to more than an
+/// hour. A plugin that rejects its configuration never succeeds.
 const DEL_RETRIES: u32 = 12;
 
-/// The network namespaces of one agent. Dropping the last clone stops the [`Services`], but not the containers' traffic.
+/// The network namespaces of one agent. Dropping the last clone stops the [`Services`], but not the
+/// containers' traffic.
 #[derive(Clone)]
 pub struct Networks(Arc<Shared>);
 
@@ -62,9 +63,10 @@ struct Resources {
 }
 
 impl Networks {
-    /// Resumes the networks of the `live` containers, and removes those of all other containers. CNI plugins run in
-    /// the background. `store` must have the column family [`FAMILY`](crate::FAMILY). Namespaces are mounted in
-    /// `namespace_dir`, which must contain nothing else. Files named `<namespace_dir>.*` hold further state of the host.
+    /// Resumes the networks of the `live` containers, and removes those of all other containers.
+    /// CNI plugins run in the background. `store` must have the column family
+    /// [`FAMILY`](crate::FAMILY). Namespaces are mounted in `namespace_dir`, which must contain
+    /// nothing else. Files named `<namespace_dir>.*` hold further state of the host.
     ///
     /// # Errors
     /// The store is unreadable. All other failures are logged.
@@ -89,10 +91,11 @@ impl Networks {
         unblock(move || shared.recover(&live).map(|()| Self(shared))).await
     }
 
-    /// Creates a network namespace for container `id`, and returns a descriptor for `setns`. Close the descriptor once
-    /// a process has entered the namespace. Never use an id twice.
+    /// Creates a network namespace for container `id`, and returns a descriptor for `setns`. Close
+    /// the descriptor once a process has entered the namespace. Never use an id twice.
     ///
-    /// Always call [`detach`](Self::detach) later, even after an error or after dropping this future.
+    /// Always call [`detach`](Self::detach) later, even after an error or after dropping this
+    /// future.
     pub async fn attach(
         &self,
         id: &str,
@@ -124,8 +127,9 @@ impl Networks {
         self.0.containers.lock().get(id)?.attachment.get().cloned()
     }
 
-    /// Frees the addresses and host ports of container `id`, if it has any. Failures are logged, and failed CNI
-    /// plugins are retried in the background. The work continues if this future is dropped.
+    /// Frees the addresses and host ports of container `id`, if it has any. Failures are logged,
+    /// and failed CNI plugins are retried in the background. The work continues if this future is
+    /// dropped.
     pub async fn detach(&self, id: &str) {
         let Some(container) = self.0.containers.lock().remove(id) else { return };
         let (shared, id) = (self.0.clone(), id.to_owned());
@@ -136,13 +140,15 @@ impl Networks {
         join(tokio::spawn(work.in_current_span())).await;
     }
 
-    /// Returns the cause and the remedy for as long as the bridge network is broken. The checks begin with the network's
-    /// first container, and continue without containers. A problem does not make [`attach`](Self::attach) fail.
+    /// Returns the cause and the remedy for as long as the bridge network is broken. The checks
+    /// begin with the network's first container, and continue without containers. A problem does
+    /// not make [`attach`](Self::attach) fail.
     pub fn bridge_problem(&self) -> watch::Receiver<Option<String>> {
         self.0.bridge.problem()
     }
 
-    /// Returns the cause and the remedy for as long as the cluster network is enabled, but broken on this machine.
+    /// Returns the cause and the remedy for as long as the cluster network is enabled, but broken
+    /// on this machine.
     pub fn cluster_problem(&self) -> watch::Receiver<Option<String>> {
         self.0.cluster.bridge.problem()
     }
@@ -152,8 +158,9 @@ impl Networks {
         self.0.cluster.clone()
     }
 
-    /// Returns the number of denied attempts to connect to container `id`, or `None` if it allows all clients. The
-    /// number restarts at zero with the agent, and may do so when a firewall reloads. Blocks.
+    /// Returns the number of denied attempts to connect to container `id`, or `None` if it allows
+    /// all clients. The number restarts at zero with the agent, and may do so when a firewall
+    /// reloads. Blocks.
     pub fn denied_connections(&self, id: &str) -> Option<u64> {
         let attachment = self.attachment(id)?;
         if !attachment.interfaces.first()?.is_cluster {
@@ -163,8 +170,8 @@ impl Networks {
         self.0.cluster.bridge.denied_connections(address)
     }
 
-    /// Removes the built-in networks from the host, unless a container uses them. The cluster network stays if the agent
-    /// `has_containers` on any network, because they may be its clients.
+    /// Removes the built-in networks from the host, unless a container uses them. The cluster
+    /// network stays if the agent `has_containers` on any network, because they may be its clients.
     pub async fn shut_down(&self, has_containers: bool) {
         let shared = self.0.clone();
         unblock(move || {
@@ -184,7 +191,8 @@ impl std::fmt::Debug for Networks {
 }
 
 impl Shared {
-    /// Returns the built-in network that `request` selects, if any, and checks that the networks support the request.
+    /// Returns the built-in network that `request` selects, if any, and checks that the networks
+    /// support the request.
     async fn built_in_network(&self, request: &Request) -> Result<Option<Kind>, NetworkError> {
         for network in &request.networks {
             let name = network.name.clone();

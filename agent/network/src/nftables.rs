@@ -27,12 +27,14 @@ pub(crate) struct Table {
     handle: Vec<u8>,
 }
 
-/// The place of a table's *stamp*: a comment on the last rule of the chain `forward` that identifies the table's script.
+/// The place of a table's *stamp*: a comment on the last rule of the chain `forward` that
+/// identifies the table's script.
 #[derive(PartialEq)]
 pub(crate) enum Stamp {
     /// The table was emptied, or comes from another script.
     Missing,
-    /// More rules follow. A saved ruleset without `flush ruleset` appends its rules to the existing chains.
+    /// More rules follow. A saved ruleset without `flush ruleset` appends its rules to the existing
+    /// chains.
     Followed,
     Last,
 }
@@ -40,7 +42,8 @@ pub(crate) enum Stamp {
 /// An `NFT_MSG_*` constant and its attributes, without the table's name.
 pub(crate) type Change = (i32, Attributes);
 
-/// A connection. Keep it open, because closing waits until the kernel has freed all deleted objects.
+/// A connection. Keep it open, because closing waits until the kernel has freed all deleted
+/// objects.
 pub(crate) struct Nftables(Netlink);
 
 impl Nftables {

@@ -1,5 +1,5 @@
-//! The stored state: one record for each container, keyed by the container's id. Records are JSON, because they
-//! contain the configurations and results of CNI plugins.
+//! The stored state: one record for each container, keyed by the container's id. Records are JSON,
+//! because they contain the configurations and results of CNI plugins.
 
 use std::collections::HashMap;
 
@@ -30,7 +30,8 @@ pub(crate) struct Record {
 pub(crate) struct Records(pub Store);
 
 impl Records {
-    /// Returns all records. An undecodable record becomes an incomplete record, which recovery removes.
+    /// Returns all records. An undecodable record becomes an incomplete record, which recovery
+    /// removes.
     pub(crate) fn load(&self) -> Result<HashMap<String, Record>, NetworkError> {
         let mut records = HashMap::new();
         for entry in self.0.scan(FAMILY, b"") {

@@ -11,7 +11,8 @@ use crate::NetworkError;
 /// Maximum number of networks of a container. Each network runs several plugins during the launch.
 const MAX_NETWORKS: usize = 8;
 
-/// Maximum number of port mappings of a container. Each mapping needs a file descriptor of the agent.
+/// Maximum number of port mappings of a container. Each mapping needs a file descriptor of the
+/// agent.
 const MAX_PORT_MAPPINGS: usize = 256;
 
 /// Name of the built-in network that stays on one machine.
@@ -23,14 +24,16 @@ pub const CLUSTER: &str = "cluster";
 /// Description of a network namespace.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Request {
-    /// The networks of `eth0`, `eth1` and so on: one built-in network, or CNI networks. Without networks, the
-    /// namespace has only a loopback interface.
+    /// The networks of `eth0`, `eth1` and so on: one built-in network, or CNI networks. Without
+    /// networks, the namespace has only a loopback interface.
     pub networks: Vec<Membership>,
     /// Limits for each interface.
     pub bandwidth: Bandwidth,
-    /// Port on which [`Services::serve_api`](crate::Services::serve_api) listens inside the namespace, if any.
+    /// Port on which [`Services::serve_api`](crate::Services::serve_api) listens inside the
+    /// namespace, if any.
     pub api_port: Option<u16>,
-    /// Keeps the namespace alive without a process, as a file that has the container's id as its name.
+    /// Keeps the namespace alive without a process, as a file that has the container's id as its
+    /// name.
     pub pin: bool,
     /// Domains that come first in [`Dns::search`].
     pub search_domains: Vec<String>,
@@ -164,7 +167,8 @@ impl Attachment {
 pub struct Interface {
     pub network: String,
     pub addresses: Vec<IpAddr>,
-    /// The router for the first address, if known. On a built-in network, this is an address of the host.
+    /// The router for the first address, if known. On a built-in network, this is an address of the
+    /// host.
     pub gateway: Option<IpAddr>,
     pub ports: Vec<PortMapping>,
     /// Distinguishes the cluster network from a CNI network with the same name.
@@ -178,7 +182,8 @@ impl Interface {
         self.is_cluster || self.network == BRIDGE
     }
 
-    /// Checks that each mapping leads to an address of this interface. NAT does not translate between IPv4 and IPv6.
+    /// Checks that each mapping leads to an address of this interface. NAT does not translate
+    /// between IPv4 and IPv6.
     pub(crate) fn check_address_families(&self) -> Result<(), NetworkError> {
         for address in self.ports.iter().filter_map(|mapping| mapping.host_ip) {
             if !self.addresses.iter().any(|own| own.is_ipv4() == address.is_ipv4()) {
@@ -193,8 +198,9 @@ impl Interface {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Dns {
-    /// The servers that a CNI plugin named, or else the address of [`Services::serve_dns`](crate::Services::serve_dns).
-    /// Empty without a network, and for a container on a CNI network that needs port 53 itself.
+    /// The servers that a CNI plugin named, or else the address of
+    /// [`Services::serve_dns`](crate::Services::serve_dns). Empty without a network, and for a
+    /// container on a CNI network that needs port 53 itself.
     pub nameservers: Vec<IpAddr>,
     pub domain: Option<String>,
     pub search: Vec<String>,

@@ -12,7 +12,8 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::Attachment;
 use crate::namespace::Namespace;
 
-/// Address of the services inside a container's namespace. Docker has its DNS server at the same address.
+/// Address of the services inside a container's namespace. Docker has its DNS server at the same
+/// address.
 pub(crate) const LOCAL_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 11));
 
 pub(crate) const DNS_PORT: u16 = 53;
@@ -28,11 +29,12 @@ pub enum DnsClients<'a> {
     Container(&'a str),
 }
 
-/// Serves sockets that only containers can reach. [`Networks`](crate::Networks) spawns the returned futures, and drops
-/// them when the sockets are no longer needed. An open socket keeps its namespace alive.
+/// Serves sockets that only containers can reach. [`Networks`](crate::Networks) spawns the returned
+/// futures, and drops them when the sockets are no longer needed. An open socket keeps its
+/// namespace alive.
 pub trait Services: Send + Sync {
-    /// Answers the DNS queries of `clients`. May keep the sockets open until [`close_dns`](Self::close_dns), also beyond
-    /// the end of this process.
+    /// Answers the DNS queries of `clients`. May keep the sockets open until
+    /// [`close_dns`](Self::close_dns), also beyond the end of this process.
     fn serve_dns(
         &self,
         clients: DnsClients<'_>,
@@ -45,7 +47,8 @@ pub trait Services: Send + Sync {
         true
     }
 
-    /// Returns the sockets that the agent's previous run has served for `clients`, if they are still open.
+    /// Returns the sockets that the agent's previous run has served for `clients`, if they are
+    /// still open.
     fn inherit_dns(&self, _clients: DnsClients<'_>) -> Option<(net::UdpSocket, net::TcpListener)> {
         None
     }
@@ -53,8 +56,8 @@ pub trait Services: Send + Sync {
     /// Closes the sockets that were kept open for `clients`, if any.
     fn close_dns(&self, _clients: DnsClients<'_>) {}
 
-    /// Serves the API inside the namespace of container `id`. The peers have loopback addresses, but must not be
-    /// trusted like processes of the host.
+    /// Serves the API inside the namespace of container `id`. The peers have loopback addresses,
+    /// but must not be trusted like processes of the host.
     fn serve_api(
         &self,
         id: &str,

@@ -14,7 +14,8 @@ pub(crate) fn is_enabled(name: &str) -> io::Result<bool> {
     Ok(fs::read_to_string(Path::new(ROOT).join(name))?.trim() != "0")
 }
 
-/// Turns on a setting unless it is on. Writing a global setting again can reset the values of all interfaces.
+/// Turns on a setting unless it is on. Writing a global setting again can reset the values of all
+/// interfaces.
 pub(crate) fn enable(name: &str) -> io::Result<()> {
     if !is_enabled(name)? {
         tracing::info!("enabling {ROOT}/{name}");

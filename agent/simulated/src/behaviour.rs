@@ -14,8 +14,8 @@ pub struct CommandBehaviour {
 }
 
 impl CommandBehaviour {
-    /// Parses `sleep SECONDS`, `true`, `false` and `exit CODE`, joined by `;` or `&&`. Any other command, and
-    /// `sleep infinity`, runs until it is killed.
+    /// Parses `sleep SECONDS`, `true`, `false` and `exit CODE`, joined by `;` or `&&`. Any other
+    /// command, and `sleep infinity`, runs until it is killed.
     ///
     /// ```
     /// # use mezzo_agent_simulated::CommandBehaviour;
@@ -46,7 +46,8 @@ impl CommandBehaviour {
         behaviour
     }
 
-    /// Updates the run time and exit code for one simple command. Returns whether the shell would run the next command.
+    /// Updates the run time and exit code for one simple command. Returns whether the shell would
+    /// run the next command.
     fn step(&mut self, program: &str, argument: Option<&str>) -> bool {
         match (program, argument) {
             ("sleep", Some(seconds)) => {

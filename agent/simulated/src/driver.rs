@@ -1,5 +1,5 @@
-//! Drives all agents on one connection from a single async task: opens their streams, forwards messages and runs their
-//! timers. The work per message does not depend on the number of agents.
+//! Drives all agents on one connection from a single async task: opens their streams, forwards
+//! messages and runs their timers. The work per message does not depend on the number of agents.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::pin::Pin;
@@ -23,7 +23,8 @@ use crate::machine::{DriverRequest, Machine};
 use crate::outgoing::{CloseSignal, Sender, outgoing};
 use crate::route::{Route, STABLE_LINK_DURATION};
 
-/// Maximum number of streams being opened concurrently. Keeps the connection busy without flooding a restarted master.
+/// Maximum number of streams being opened concurrently. Keeps the connection busy without flooding
+/// a restarted master.
 const DIALS_MAX: usize = 32;
 /// Maximum number of messages handled before timers are checked again.
 const MESSAGES_PER_ROUND: usize = 256;
@@ -33,7 +34,8 @@ const PAUSES: Pauses = Pauses { first: Duration::from_millis(50), longest: Durat
 /// Index of an agent among the agents that share a connection.
 type Index = u32;
 
-/// Drives a group of simulated agents that share one gRPC connection to the master. Each agent has its own stream.
+/// Drives a group of simulated agents that share one gRPC connection to the master. Each agent has
+/// its own stream.
 pub(crate) struct ConnectionDriver {
     clock: Clock,
     counters: Arc<FleetCounters>,
@@ -46,7 +48,8 @@ pub(crate) struct ConnectionDriver {
     timers: BTreeSet<(u64, Index, Alarm)>,
     /// False if the agents register like those of a version without heartbeats.
     answers_heartbeats: bool,
-    /// Buffer for the actions that a simulated agent requests, such as sending a message. Reused to avoid allocations.
+    /// Buffer for the actions that a simulated agent requests, such as sending a message. Reused to
+    /// avoid allocations.
     requests: Vec<DriverRequest>,
 }
 
@@ -56,8 +59,8 @@ struct Agent {
     link: Option<(LinkId, Sender)>,
     last_link_id: u64,
     backoff: Backoff,
-    /// Monotonic time of this agent's pending `Alarm::Core` timer, if any. It may be earlier than the deadline that
-    /// `Machine::timeout` returns, but never later.
+    /// Monotonic time of this agent's pending `Alarm::Core` timer, if any. It may be earlier than
+    /// the deadline that `Machine::timeout` returns, but never later.
     alarm: Option<u64>,
     /// Time of registration; `None` while unregistered.
     registered_at: Option<u64>,
@@ -255,8 +258,9 @@ impl ConnectionDriver {
                 let registered_for =
                     state.registered_at.map(|since| now.mono_ns.saturating_sub(since));
                 state.machine.link_down(now, link, &mut self.requests);
-                // If the agent was registered for at least `STABLE_LINK_DURATION`, reconnect without backoff. The
-                // likely cause of the disconnection is a failover, and a new leader is probably ready.
+                // If the agent was registered for at least `STABLE_LINK_DURATION`, reconnect
+                // without backoff. The likely cause of the disconnection is a failover, and a new
+                // leader is probably ready.
                 match registered_for
                     .is_some_and(|nanos| u128::from(nanos) >= STABLE_LINK_DURATION.as_nanos())
                 {
@@ -310,8 +314,8 @@ impl ConnectionDriver {
                         state.link = None;
                     }
                 }
-                // Dropping the sender closes the agent's stream. `IncomingStream` then yields the end of that stream, which
-                // makes the agent reconnect.
+                // Dropping the sender closes the agent's stream. `IncomingStream` then yields the
+                // end of that stream, which makes the agent reconnect.
                 DriverRequest::Close(link) => {
                     drop(state.link.take_if(|(current, _)| *current == link))
                 }
@@ -334,8 +338,9 @@ impl ConnectionDriver {
                 }
             }
         }
-        // Reschedule the agent's timer only if its deadline has moved earlier. If it has moved later, the timer fires
-        // too early, which is harmless and cheaper than rescheduling after every message.
+        // Reschedule the agent's timer only if its deadline has moved earlier. If it has moved
+        // later, the timer fires too early, which is harmless and cheaper than rescheduling after
+        // every message.
         if let Some(due) = state.machine.timeout()
             && state.alarm.is_none_or(|alarm| due < alarm)
         {

@@ -65,7 +65,8 @@ impl FleetCounters {
         tracing::warn!(left, reason, "a simulated agent left the cluster");
     }
 
-    /// Logs a failure to reach the master. Further failures are not logged until an agent registers or unregisters.
+    /// Logs a failure to reach the master. Further failures are not logged until an agent registers
+    /// or unregisters.
     pub(crate) fn log_unreachable(&self, reason: &str) {
         if !self.failure_logged.swap(true, Ordering::Relaxed) {
             tracing::warn!(reason, "could not find the leading master yet; retrying");
@@ -141,7 +142,8 @@ impl Fleet {
     /// Resolves when all agents are registered at the same time. Cancel-safe.
     pub async fn all_registered(&mut self) {
         let agents = self.agents;
-        // The wait fails only if all connection tasks have ended. No agent can register then, so wait forever.
+        // The wait fails only if all connection tasks have ended. No agent can register then, so
+        // wait forever.
         if self.registered.wait_for(|count| *count >= agents).await.is_err() {
             std::future::pending::<()>().await;
         }
@@ -152,13 +154,15 @@ impl Fleet {
         *self.registered.borrow()
     }
 
-    /// Stops all simulated agents and closes their connections. The master sees the agents as disconnected.
+    /// Stops all simulated agents and closes their connections. The master sees the agents as
+    /// disconnected.
     pub async fn shutdown(mut self) {
         self.drivers.shutdown().await;
     }
 }
 
-/// Returns a random seed that differs from run to run. The standard library draws new keys for each `RandomState`.
+/// Returns a random seed that differs from run to run. The standard library draws new keys for each
+/// `RandomState`.
 fn random_seed() -> u64 {
     RandomState::new().build_hasher().finish()
 }

@@ -1,11 +1,12 @@
 //! Simulates thousands of agents, to load-test a master.
 //!
-//! To the master each agent looks real: it runs the state machine of `mezzo-agent-core` and speaks the real protocol on
-//! its own stream. Only the machine is simulated. Nothing is executed; a command's text determines how long it "runs"
-//! ([`CommandBehaviour`]). Records are not stored, since a simulated machine never crashes.
+//! To the master each agent looks real: it runs the state machine of `mezzo-agent-core` and speaks
+//! the real protocol on its own stream. Only the machine is simulated. Nothing is executed; a
+//! command's text determines how long it "runs" ([`CommandBehaviour`]). Records are not stored,
+//! since a simulated machine never crashes.
 //!
-//! Many agents share one connection and one async task. An agent costs only its state and its stream, not a thread or a
-//! descriptor.
+//! Many agents share one connection and one async task. An agent costs only its state and its
+//! stream, not a thread or a descriptor.
 //!
 //! | module | contents |
 //! |---|---|

@@ -1,6 +1,8 @@
-//! One simulated agent: the state machine of a real agent (`Core`), with timers in place of processes.
+//! One simulated agent: the state machine of a real agent (`Core`), with timers in place of
+//! processes.
 //!
-//! A simulated agent never crashes, so it skips all checkpoint writes and treats them as complete immediately.
+//! A simulated agent never crashes, so it skips all checkpoint writes and treats them as complete
+//! immediately.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +28,8 @@ pub(crate) struct Machine {
     next_pid: i32,
 }
 
-/// A request or notification from a simulated agent to the driver, the async task that drives its connection.
+/// A request or notification from a simulated agent to the driver, the async task that drives its
+/// connection.
 #[derive(Debug)]
 pub(crate) enum DriverRequest {
     Send(LinkId, Box<AgentToMaster>),
@@ -91,8 +94,8 @@ impl Machine {
         self.drain_effects(now, requests);
     }
 
-    /// Carries out the actions (`Effect`s) that the agent's state machine has requested, until none is left. Simulated
-    /// container operations complete immediately, which may cause more effects.
+    /// Carries out the actions (`Effect`s) that the agent's state machine has requested, until none
+    /// is left. Simulated container operations complete immediately, which may cause more effects.
     fn drain_effects(&mut self, now: Now, requests: &mut Vec<DriverRequest>) {
         while let Some(effect) = self.core.poll_effect() {
             match effect {
@@ -126,7 +129,8 @@ impl Machine {
                         Input::Container(ContainerEvent::Checked { container, kind, outcome }),
                     );
                 }
-                // A simulated agent creates no directories for persistent volumes, so report success at once.
+                // A simulated agent creates no directories for persistent volumes, so report
+                // success at once.
                 Effect::MakeVolumes { operation, .. } => {
                     self.core.handle(now, Input::VolumesMade { operation });
                 }
@@ -309,8 +313,8 @@ mod tests {
         let (due, container) = find_end_at(&requests).expect("an end");
         assert_eq!(due, world.now.mono_ns + 2_000_000_000);
         let (starting, latest) = find_update(&requests).expect("an update");
-        // The agent generates TASK_STARTING and TASK_RUNNING at the same time. So the TASK_STARTING update already has
-        // TASK_RUNNING as the task's latest state.
+        // The agent generates TASK_STARTING and TASK_RUNNING at the same time. So the TASK_STARTING
+        // update already has TASK_RUNNING as the task's latest state.
         assert_eq!((starting.state(), latest), (TaskState::TaskStarting, TaskState::TaskRunning));
         let running = world.acknowledge(&requests);
         assert_eq!(find_update(&running).expect("an update").0.state(), TaskState::TaskRunning);
@@ -322,8 +326,8 @@ mod tests {
         assert!(failed.message().contains('3'), "{failed:?}");
         world.acknowledge(&requests);
         assert!(world.machine.running.is_empty());
-        // A second call to `end_command` must have no effect. Killing a command does not cancel its timer, so the method can be
-        // called for a command that has already ended.
+        // A second call to `end_command` must have no effect. Killing a command does not cancel its
+        // timer, so the method can be called for a command that has already ended.
         world.machine.end_command(world.now, &container, &mut Vec::new());
     }
 

@@ -22,7 +22,8 @@ struct Arguments {
     #[command(flatten)]
     flags: Flags,
 
-    /// Log level: error, warn, info, debug or trace, or filter directives [default: RUST_LOG, or info]
+    /// Log level: error, warn, info, debug or trace, or filter directives [default: RUST_LOG, or
+    /// info]
     #[arg(long, alias = "log_level", value_name = "LEVEL")]
     log_level: Option<String>,
 }

@@ -1,5 +1,5 @@
-//! One agent's queue of outgoing messages. It takes almost no memory when empty, whereas a tokio channel would reserve
-//! dozens of slots per agent.
+//! One agent's queue of outgoing messages. It takes almost no memory when empty, whereas a tokio
+//! channel would reserve dozens of slots per agent.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -10,8 +10,8 @@ use futures::Stream;
 use mezzo_proto::internal::v1::AgentToMaster;
 use parking_lot::Mutex;
 
-/// Maximum number of queued messages, as in a real agent. The limit is high because after a reconnect the agent may
-/// send a status update for each of its tasks at once.
+/// Maximum number of queued messages, as in a real agent. The limit is high because after a
+/// reconnect the agent may send a status update for each of its tasks at once.
 const WAITING_MAX: usize = 16_384;
 
 /// The sending half of the queue. Dropping it ends the stream in both directions.

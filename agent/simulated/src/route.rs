@@ -15,7 +15,8 @@ use crate::fleet::FleetCounters;
 
 /// Backoff between attempts to find the leading master; the same as in real agents.
 const PAUSES: Pauses = Pauses { first: Duration::from_millis(5), longest: Duration::from_secs(2) };
-/// If an agent was registered for at least this long before it lost its connection, it reconnects without backoff.
+/// If an agent was registered for at least this long before it lost its connection, it reconnects
+/// without backoff.
 pub(crate) const STABLE_LINK_DURATION: Duration = Duration::from_millis(500);
 const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -73,8 +74,8 @@ impl Route {
         self.state = State::Found { leader_search, client, leader_since: None };
     }
 
-    /// Records that the master accepted an agent's stream, which shows that this master is the leader. Does
-    /// nothing if `generation` belongs to an earlier connection.
+    /// Records that the master accepted an agent's stream, which shows that this master is the
+    /// leader. Does nothing if `generation` belongs to an earlier connection.
     pub(crate) fn on_stream_opened(&mut self, generation: u64) {
         if generation == self.generation
             && let State::Found { leader_search, leader_since, .. } = &mut self.state
@@ -85,9 +86,10 @@ impl Route {
         }
     }
 
-    /// Records that opening an agent's stream failed on the connection `generation`. If the master was
-    /// unavailable, starts searching for the leader again. Returns true in that case, and also if the
-    /// connection has already been replaced. The agent may then retry on the new connection without backoff.
+    /// Records that opening an agent's stream failed on the connection `generation`. If the master
+    /// was unavailable, starts searching for the leader again. Returns true in that case, and also
+    /// if the connection has already been replaced. The agent may then retry on the new connection
+    /// without backoff.
     pub(crate) fn on_stream_failed(&mut self, generation: u64, status: &Status) -> bool {
         self.counters.log_unreachable(status.message());
         if generation != self.generation {

@@ -1,5 +1,6 @@
-//! The Mesos files API: `/files/browse`, `/files/read`, `/files/download`, `/files/debug`, and the operator calls
-//! LIST_FILES and READ_FILE. Names, status codes, messages and JSON match the Mesos agent.
+//! The Mesos files API: `/files/browse`, `/files/read`, `/files/download`, `/files/debug`, and the
+//! operator calls LIST_FILES and READ_FILE. Names, status codes, messages and JSON match the Mesos
+//! agent.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -30,9 +31,9 @@ static LISTS: HeavyWork = HeavyWork::new();
 
 /// Maximum length of the path of a listed directory. Every entry of the listing repeats the path.
 const LISTED_PATH_BYTES_MAX: usize = 4096;
-/// Maximum number of bytes that the directory's path may take in one listing, which repeats the path in every entry.
-/// JSON escaping can multiply that size by six. With a path of 800 bytes, a listing can still have the maximum number of
-/// entries (20,000).
+/// Maximum number of bytes that the directory's path may take in one listing, which repeats the
+/// path in every entry. JSON escaping can multiply that size by six. With a path of 800 bytes, a
+/// listing can still have the maximum number of entries (20,000).
 const REPEATED_PATH_BYTES_MAX: usize = 16 << 20;
 
 /// Maximum number of bytes of a file in one response: 16 pages (Mesos, `src/files/files.cpp`).
@@ -50,8 +51,8 @@ impl From<SandboxPathError> for HttpError {
 }
 
 impl Files {
-    /// Lists a directory sorted by name, with `path` as the prefix of each entry. The listing runs on a blocking
-    /// thread, which also calls `render` to turn the entries into the response.
+    /// Lists a directory sorted by name, with `path` as the prefix of each entry. The listing runs
+    /// on a blocking thread, which also calls `render` to turn the entries into the response.
     pub(super) async fn list<T: Send + 'static>(
         &self,
         caller: &Caller,
@@ -185,7 +186,8 @@ async fn read(files: &Files, caller: &Caller, query: Option<&str>) -> Result<Res
     let path = path_parameter(query)?;
     let offset = number_parameter(query, "offset")?;
     let length = number_parameter(query, "length")?;
-    // If `offset` is absent or -1, read no data. The response then carries the file's size in its `offset` field.
+    // If `offset` is absent or -1, read no data. The response then carries the file's size in its
+    // `offset` field.
     let (size, data) = match offset {
         None => files.read_range(caller, &path, 0, Some(0)).await?,
         Some(offset) => files.read_range(caller, &path, offset, length).await?,
@@ -209,8 +211,8 @@ fn number_parameter(query: Option<&str>, name: &str) -> Result<Option<u64>, Http
     }
 }
 
-/// Streams the raw file up to its current size. The download stays complete even if the file is a log that is rotated
-/// meanwhile.
+/// Streams the raw file up to its current size. The download stays complete even if the file is a
+/// log that is rotated meanwhile.
 async fn download(
     files: &Files,
     caller: &Caller,
@@ -228,15 +230,16 @@ async fn download(
     });
     let (source, span) = opened.await?;
     let (source, threads) = (Arc::new(source), files.threads.of(caller));
-    // Read each chunk only when the connection is ready for it, so that nothing is buffered for a slow client.
+    // Read each chunk only when the connection is ready for it, so that nothing is buffered for a
+    // slow client.
     let chunks =
         futures::stream::try_unfold((span.unrotated, permit), move |(position, permit)| {
             let (source, threads) = (Arc::clone(&source), threads.clone());
             let read = move || {
                 let remaining = usize::try_from(span.end - position).unwrap_or(usize::MAX);
                 let (data_position, data) = source.read(position, remaining.min(CHUNK_BYTES))?;
-                // The file has lost data, so the body would be shorter than the Content-Length. Abort the connection so
-                // that the caller notices.
+                // The file has lost data, so the body would be shorter than the Content-Length.
+                // Abort the connection so that the caller notices.
                 if data_position != position || data.is_empty() {
                     return Err(io::Error::other("the file was truncated while it was being read"));
                 }
@@ -259,8 +262,9 @@ async fn download(
         (header::CONTENT_TYPE, content_type.to_owned()),
         (header::CONTENT_LENGTH, (span.end - span.unrotated).to_string()),
         (header::CONTENT_DISPOSITION, format!("attachment; filename={name}")),
-        // Browsers do not always mark cross-site requests, so the agent cannot reject them all. This header makes the
-        // browser refuse to load the file as a script or image of another site.
+        // Browsers do not always mark cross-site requests, so the agent cannot reject them all.
+        // This header makes the browser refuse to load the file as a script or image of another
+        // site.
         (header::HeaderName::from_static("cross-origin-resource-policy"), "same-origin".to_owned()),
     ];
     Ok((headers, Body::from_stream(chunks)).into_response())
@@ -345,8 +349,8 @@ mod tests {
 
     const RUN: &str = "frameworks/f/executors/t/runs/c";
 
-    /// Frameworks that fill their memory budgets can grow `/state` to hundreds of megabytes. Copying the response would
-    /// double its memory use.
+    /// Frameworks that fill their memory budgets can grow `/state` to hundreds of megabytes.
+    /// Copying the response would double its memory use.
     #[tokio::test]
     async fn sends_json_without_copying_it() {
         let json = "[]".to_owned();
@@ -399,8 +403,9 @@ mod tests {
         }
     }
 
-    /// The agent does not check the agent id in a sandbox path, and repeats the path in every entry of a listing.
-    /// Without a length limit, a caller could use a huge id to exhaust the agent's memory.
+    /// The agent does not check the agent id in a sandbox path, and repeats the path in every entry
+    /// of a listing. Without a length limit, a caller could use a huge id to exhaust the agent's
+    /// memory.
     #[tokio::test]
     async fn list_rejects_long_path() {
         let (work, files) = sandbox();
@@ -465,8 +470,8 @@ mod tests {
         }
     }
 
-    /// Simulates a hundred callers that start a download without reading it, and two hundred that list a directory with
-    /// thousands of files.
+    /// Simulates a hundred callers that start a download without reading it, and two hundred that
+    /// list a directory with thousands of files.
     async fn flood() {
         let (work, files) = sandbox();
         let directory = work.path().join("slaves/S0").join(RUN);
@@ -501,8 +506,8 @@ mod tests {
     fn listings_and_stalled_downloads_do_not_block_other_requests() {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         let mut runtime = tokio::runtime::Builder::new_current_thread();
-        // Directory listings may occupy up to half as many blocking threads as there are CPUs. Add just one thread,
-        // which must be enough for all other requests.
+        // Directory listings may occupy up to half as many blocking threads as there are CPUs. Add
+        // just one thread, which must be enough for all other requests.
         runtime.max_blocking_threads((processors / 2).max(1) + 1).enable_all();
         let runtime = runtime.build().unwrap();
         let timeout = Duration::from_secs(120);

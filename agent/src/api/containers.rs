@@ -1,9 +1,11 @@
-//! The API for nested and standalone containers, and for sessions in tasks (`docs/reference/containers-api.md`).
+//! The API for nested and standalone containers, and for sessions in tasks
+//! (`docs/reference/containers-api.md`).
 //!
 //! - `calls`, `listing`: Mesos' calls that have a single response;
 //! - `executor_access`: the calls that an executor makes with its token;
 //! - `launch`: authorizes and validates a new container;
-//! - `session`: connects a caller to a command; `process_io` serves it over HTTP, and `grpc` over gRPC.
+//! - `session`: connects a caller to a command; `process_io` serves it over HTTP, and `grpc` over
+//!   gRPC.
 
 mod calls;
 mod executor_access;
@@ -33,7 +35,8 @@ use crate::nested::{Entry, NestedContainers, Owner, Termination};
 
 /// Maximum size of a call or of a message in a stream. Such calls stay in memory while they wait.
 const MESSAGE_BYTES_MAX: usize = 256 * 1024;
-/// Maximum number of levels in a container id. The containerizer's id for the deepest level must fit a file name.
+/// Maximum number of levels in a container id. The containerizer's id for the deepest level must
+/// fit a file name.
 const LEVELS_MAX: usize = 8;
 
 #[derive(Clone, Debug)]
@@ -70,7 +73,8 @@ impl Target {
         Ok(caller.check_on(action, self.owner.object())?)
     }
 
-    /// Checks that the caller may read the passwords of services, which a command in the container could print.
+    /// Checks that the caller may read the passwords of services, which a command in the container
+    /// could print.
     fn check_services(&self, caller: &Caller) -> Result<(), HttpError> {
         for service in &self.owner.services {
             let role = mezzo_types::service_role(&self.owner.role, service);
@@ -79,7 +83,8 @@ impl Target {
         Ok(())
     }
 
-    /// Checks the action that fits the container. As in Mesos, the children of a standalone container are standalone.
+    /// Checks the action that fits the container. As in Mesos, the children of a standalone
+    /// container are standalone.
     fn check_either(
         &self,
         caller: &Caller,
@@ -110,7 +115,8 @@ impl ContainerApi {
         self.nested.get(name.as_str()).map(Target::of).ok_or_else(unknown)
     }
 
-    /// Returns a stage that ends with the container, for a container whose stage the view does not track.
+    /// Returns a stage that ends with the container, for a container whose stage the view does not
+    /// track.
     fn follow_container(&self, id: ContainerId) -> watch::Receiver<TaskStage> {
         let (sender, stage) = watch::channel(TaskStage::Running);
         let containerizer = self.nested.containerizer.clone();

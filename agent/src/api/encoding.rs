@@ -1,4 +1,5 @@
-//! Content negotiation for request and response bodies. Checks, status codes and messages match the Mesos agent.
+//! Content negotiation for request and response bodies. Checks, status codes and messages match the
+//! Mesos agent.
 
 use std::sync::Arc;
 
@@ -50,8 +51,8 @@ impl Encoding {
         }
     }
 
-    /// Reads and decodes the call in a request body of at most `limit` bytes. The returned `Charge` counts the call against
-    /// the memory budget, so keep it as long as the call.
+    /// Reads and decodes the call in a request body of at most `limit` bytes. The returned `Charge`
+    /// counts the call against the memory budget, so keep it as long as the call.
     pub(super) async fn read_call<C: JsonMessage + Required + Send + 'static>(
         self,
         context: &Context,

@@ -1,4 +1,5 @@
-//! Parts of the executor API that HTTP and gRPC share: authentication, the event stream and its encoding.
+//! Parts of the executor API that HTTP and gRPC share: authentication, the event stream and its
+//! encoding.
 
 use std::time::Duration;
 
@@ -27,8 +28,9 @@ const LAUNCH_TASK: u32 = 1;
 const LAUNCH_GROUP_TASK_GROUP: u32 = 1;
 const TASK_GROUP_TASKS: u32 = 1;
 
-/// Verifies the token in `authorization`. Returns its claims, or `None` if executor authentication is off. Call this
-/// before reading a call, so that a peer without a token cannot use the memory budget or the threads that parse calls.
+/// Verifies the token in `authorization`. Returns its claims, or `None` if executor authentication
+/// is off. Call this before reading a call, so that a peer without a token cannot use the memory
+/// budget or the threads that parse calls.
 pub(super) fn authenticate(
     context: &Context,
     authorization: Option<&HeaderValue>,
@@ -41,8 +43,8 @@ pub(super) fn authenticate(
     Ok(Some(claims))
 }
 
-/// Checks that `claims`, the result of [`authenticate`], belong to the executor named in the call. Returns the token's
-/// container, or `None` if executor authentication is off.
+/// Checks that `claims`, the result of [`authenticate`], belong to the executor named in the call.
+/// Returns the token's container, or `None` if executor authentication is off.
 pub(super) fn check_claims(
     claims: Option<&ExecutorClaims>,
     call: &Call,
@@ -55,8 +57,8 @@ pub(super) fn check_claims(
     Err(HttpError { code: StatusCode::FORBIDDEN, message })
 }
 
-/// Returns the events of a subscription, with heartbeats between them. The stream ends when the agent closes the
-/// subscription.
+/// Returns the events of a subscription, with heartbeats between them. The stream ends when the
+/// agent closes the subscription.
 pub(super) fn events(subscription: Subscription) -> impl Stream<Item = ExecutorEvent> + Send {
     let first = tokio::time::Instant::now() + HEARTBEAT;
     let ticks = tokio::time::interval_at(first, HEARTBEAT);
@@ -101,8 +103,8 @@ fn to_proto(event: &ExecutorEvent) -> Event {
     }
 }
 
-/// Encodes an event as protobuf. Each `TaskInfo` is copied from the bytes that the framework sent, which preserves
-/// unknown fields.
+/// Encodes an event as protobuf. Each `TaskInfo` is copied from the bytes that the framework sent,
+/// which preserves unknown fields.
 fn encode_protobuf(event: &ExecutorEvent) -> Bytes {
     match event {
         ExecutorEvent::Launch(task) => {
@@ -119,7 +121,8 @@ fn encode_protobuf(event: &ExecutorEvent) -> Bytes {
     }
 }
 
-/// Encodes a task as the field `number`. The framework may have repeated a singular field, which some executors reject.
+/// Encodes a task as the field `number`. The framework may have repeated a singular field, which
+/// some executors reject.
 fn task_field(number: u32, task: &TaskForExecutor) -> Bytes {
     field(number, &merge_duplicate_fields::<v1::TaskInfo>(&task.raw))
 }
@@ -159,8 +162,8 @@ mod tests {
         };
         // Encode every field twice, as a framework may.
         let mut raw = info.encode_to_vec().repeat(2);
-        // Append a field that this release does not know (number 900, a varint), to test that unknown fields are
-        // preserved.
+        // Append a field that this release does not know (number 900, a varint), to test that
+        // unknown fields are preserved.
         raw.extend([0xa0, 0x38, 0x07]);
         TaskForExecutor { raw: raw.into(), info: Arc::new(info) }
     }

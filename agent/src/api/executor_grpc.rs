@@ -1,5 +1,5 @@
-//! The executor API over gRPC. It has the same calls as the HTTP API, on one bidirectional stream; each call gets a
-//! result.
+//! The executor API over gRPC. It has the same calls as the HTTP API, on one bidirectional stream;
+//! each call gets a result.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -19,11 +19,12 @@ use tonic::{Request, Response, Status, Streaming};
 use super::encoding::Encoding;
 use super::{Context, MAX_EXECUTOR_BYTES, executor};
 
-/// Maximum number of call results that are queued for one executor. When the queue is full, the agent stops reading
-/// that executor's calls.
+/// Maximum number of call results that are queued for one executor. When the queue is full, the
+/// agent stops reading that executor's calls.
 const RESULTS_MAX: usize = 256;
-/// Maximum length of the error message in a call's result; longer messages are truncated. An error can quote huge
-/// fields of the call, and the agent holds up to [`RESULTS_MAX`] unread results per stream in memory.
+/// Maximum length of the error message in a call's result; longer messages are truncated. An error
+/// can quote huge fields of the call, and the agent holds up to [`RESULTS_MAX`] unread results per
+/// stream in memory.
 const MESSAGE_BYTES_MAX: usize = 4096;
 
 #[derive(Clone, Debug)]
@@ -47,7 +48,8 @@ impl Api {
         Api { context }
     }
 
-    /// Opens a bidirectional stream: the executor sends calls, and receives events and call results.
+    /// Opens a bidirectional stream: the executor sends calls, and receives events and call
+    /// results.
     pub(super) async fn connect(
         &self,
         request: Request<Streaming<ConnectRequest>>,
@@ -73,7 +75,8 @@ impl Api {
         let subscription = subscribed
             .map_err(|error| Status::unavailable(error.to_string()))?
             .map_err(|refusal| match refusal {
-                // The token belongs to an earlier run of the executor, so use a code that clients do not retry.
+                // The token belongs to an earlier run of the executor, so use a code that clients
+                // do not retry.
                 ExecutorRefusal::StaleToken(_) => Status::permission_denied(refusal.to_string()),
                 _ => Status::failed_precondition(refusal.to_string()),
             })?;
@@ -82,8 +85,8 @@ impl Api {
         results
             .try_send((subscribe_result, None))
             .map_err(|error| Status::internal(error.to_string()))?;
-        // The event stream owns `close_guard`. When the stream ends or is dropped, `closed` resolves and
-        // `read_calls` stops.
+        // The event stream owns `close_guard`. When the stream ends or is dropped, `closed`
+        // resolves and `read_calls` stops.
         let (close_guard, closed) = oneshot::channel::<()>();
         let errors = QueuedErrors::from_extensions(&extensions);
         tokio::spawn(read_calls(calls, self.clone(), claims, closed, results, errors));
@@ -117,10 +120,11 @@ impl Api {
     }
 }
 
-/// Decodes a request. Large requests are decoded on blocking threads, a few at a time, like HTTP bodies.
+/// Decodes a request. Large requests are decoded on blocking threads, a few at a time, like HTTP
+/// bodies.
 async fn parse(bytes: Bytes) -> Result<ConnectRequest, Status> {
-    // Use an empty `charge`: the gRPC stream has already reserved these bytes in the API's memory budget when it read
-    // them.
+    // Use an empty `charge`: the gRPC stream has already reserved these bytes in the API's memory
+    // budget when it read them.
     let received = BufferedBody { bytes, charge: Arc::default() };
     received.parse(|bytes| decode::<ConnectRequest>(&bytes)).await
 }
@@ -129,9 +133,9 @@ fn code_and_message(refusal: &ExecutorRefusal) -> (u32, String) {
     (u32::from(refusal.http_code()), refusal.to_string())
 }
 
-/// Reads an executor's calls until the executor closes its side of the gRPC stream, or until `closed`
-/// signals the end of the subscription. The agent keeps sending events after the executor has closed its
-/// side, so an executor that only receives events may close its side early.
+/// Reads an executor's calls until the executor closes its side of the gRPC stream, or until
+/// `closed` signals the end of the subscription. The agent keeps sending events after the executor
+/// has closed its side, so an executor that only receives events may close its side early.
 async fn read_calls(
     mut calls: Messages,
     api: Api,
@@ -152,8 +156,8 @@ async fn read_calls(
         let (code, mut message) = api.handle_call(claims.as_ref(), call.unwrap_or_default()).await;
         message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
         message.shrink_to_fit();
-        // Release the memory reserved for this call before sending its result, because `send` waits indefinitely if the
-        // executor reads no results.
+        // Release the memory reserved for this call before sending its result, because `send` waits
+        // indefinitely if the executor reads no results.
         calls.release();
         let memory = errors.count(&message);
         if results.send((CallResult { seq, code, message }, memory)).await.is_err() {
@@ -176,8 +180,8 @@ mod tests {
     use crate::event_loop::executors::{ExecutorHandle, Executors};
     use crate::view::View;
 
-    /// Opens a stream that sends SUBSCRIBE and then `calls`. Returns the event loop's executor state, the stream's id
-    /// and the response body.
+    /// Opens a stream that sends SUBSCRIBE and then `calls`. Returns the event loop's executor
+    /// state, the stream's id and the response body.
     async fn open_stream(calls: Vec<Call>) -> (Executors, ExecutorStreamId, BodyDataStream) {
         let (handle, mut messages) = ExecutorHandle::new();
         let context = Context { executors: handle, ..Context::idle(View::default()) };
@@ -205,8 +209,8 @@ mod tests {
         (executors, stream, response.await.unwrap().unwrap().into_body().into_data_stream())
     }
 
-    /// Simulates an attack: a framework sends one large message to each of its executors. The agent would run out of
-    /// memory if each gRPC stream kept a buffer of that size.
+    /// Simulates an attack: a framework sends one large message to each of its executors. The agent
+    /// would run out of memory if each gRPC stream kept a buffer of that size.
     #[tokio::test]
     async fn stream_keeps_no_memory_of_sent_event() {
         let (mut executors, stream, mut body) = open_stream(Vec::new()).await;
@@ -223,8 +227,8 @@ mod tests {
         assert_eq!(sent, Some(connect_response::Message::Event(event)));
     }
 
-    /// Simulates an attack on the agent's memory: an executor sends calls whose error messages quote a huge id, and
-    /// never reads the results.
+    /// Simulates an attack on the agent's memory: an executor sends calls whose error messages
+    /// quote a huge id, and never reads the results.
     #[tokio::test]
     async fn truncates_message_of_result() {
         let status = v1::TaskStatus {
@@ -244,8 +248,8 @@ mod tests {
         assert!((MESSAGE_BYTES_MAX..2 * MESSAGE_BYTES_MAX).contains(&bytes), "{bytes}");
     }
 
-    /// Simulates an attack: executors send large messages, so that decoding them would occupy all worker threads of the
-    /// async runtime.
+    /// Simulates an attack: executors send large messages, so that decoding them would occupy all
+    /// worker threads of the async runtime.
     #[test]
     fn decodes_large_request_on_blocking_thread() {
         let message = Some(call::Message { data: vec![7; 2 << 20].into() });

@@ -1,7 +1,8 @@
 //! `POST /api/v1/executor`: the v1 HTTP executor API, byte for byte as Mesos' executors expect it.
 //!
-//! The order of request checks, the status codes and the error texts follow `src/slave/http.cpp` of Mesos 1.11. Each
-//! RecordIO record of the event stream is sent as one HTTP chunk, because some clients rely on that.
+//! The order of request checks, the status codes and the error texts follow `src/slave/http.cpp` of
+//! Mesos 1.11. Each RecordIO record of the event stream is sent as one HTTP chunk, because some
+//! clients rely on that.
 
 use axum::body::Body;
 use axum::extract::Request;
@@ -62,8 +63,8 @@ fn refusal_to_http_error(refusal: ExecutorRefusal) -> HttpError {
     HttpError { code, message: refusal.to_string() }
 }
 
-/// Builds the streaming response to SUBSCRIBE. The body contains the events in RecordIO framing, one record per HTTP
-/// chunk. The body ends when the agent or the executor closes the subscription.
+/// Builds the streaming response to SUBSCRIBE. The body contains the events in RecordIO framing,
+/// one record per HTTP chunk. The body ends when the agent or the executor closes the subscription.
 fn event_stream_response(subscription: Subscription, encoding: Encoding) -> Response {
     let records = executor::events(subscription).map(move |event| {
         Ok::<Bytes, std::convert::Infallible>(recordio::encode(&executor::encode(&event, encoding)))
@@ -83,7 +84,8 @@ mod tests {
     use super::*;
     use crate::view::View;
 
-    /// Simulates an attack: peers without a token send large request bodies to fill the agent's memory budget.
+    /// Simulates an attack: peers without a token send large request bodies to fill the agent's
+    /// memory budget.
     #[tokio::test]
     async fn rejects_call_without_token_before_reading_its_body() {
         let tokens = Some(ExecutorTokens::new(b"secret"));

@@ -1,5 +1,6 @@
-//! The executor gRPC service. Unlike the service that tonic generates, it sends pre-encoded responses: unknown fields
-//! of a task must reach the executor, and re-encoding a decoded task would drop them.
+//! The executor gRPC service. Unlike the service that tonic generates, it sends pre-encoded
+//! responses: unknown fields of a task must reach the executor, and re-encoding a decoded task
+//! would drop them.
 
 use std::convert::Infallible;
 use std::sync::Arc;

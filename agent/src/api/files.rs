@@ -1,7 +1,8 @@
 //! Reads sandbox files for API callers while tasks write to them.
 //!
-//! A task may be hostile, so the kernel confines path resolution to the sandbox, and only regular files are read.
-//! Callers that follow a file (like `tail -f`) are woken by inotify and by the task's end; nothing is polled.
+//! A task may be hostile, so the kernel confines path resolution to the sandbox, and only regular
+//! files are read. Callers that follow a file (like `tail -f`) are woken by inotify and by the
+//! task's end; nothing is polled.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -31,8 +32,8 @@ use super::source::Source;
 use crate::nested::NestedContainers;
 use crate::view::{TaskLocation, View};
 
-/// Maximum number of file bytes in one response message: large enough to keep the overhead low, small enough to keep
-/// the latency low.
+/// Maximum number of file bytes in one response message: large enough to keep the overhead low,
+/// small enough to keep the latency low.
 pub(super) const CHUNK_BYTES: usize = 64 * 1024;
 
 /// Failure to read a sandbox file.
@@ -106,8 +107,8 @@ impl Files {
         Files { nested: Some(nested), ..self }
     }
 
-    /// Follows `stdout` or `stderr` of a sandbox until `stage` ends. Starts at the oldest byte with `replay`, and
-    /// otherwise at the end. The caller must already be authorized.
+    /// Follows `stdout` or `stderr` of a sandbox until `stage` ends. Starts at the oldest byte with
+    /// `replay`, and otherwise at the end. The caller must already be authorized.
     pub(super) async fn follow_output(
         &self,
         caller: &Caller,
@@ -145,10 +146,11 @@ impl Files {
         Ok(Reader::new(name.to_owned(), content, cursor, follow, threads, permit))
     }
 
-    /// Reads a file from an offset. With `follow`, also reads appended data until the task has ended.
+    /// Reads a file from an offset. With `follow`, also reads appended data until the task has
+    /// ended.
     ///
-    /// With `follow` or `with_rotated`, offsets count from the first byte ever written, regardless of rotation, and
-    /// large holes are skipped.
+    /// With `follow` or `with_rotated`, offsets count from the first byte ever written, regardless
+    /// of rotation, and large holes are skipped.
     pub(crate) async fn read(
         &self,
         caller: &Caller,
@@ -226,7 +228,8 @@ impl Files {
             Ok(offset) => base.saturating_add(offset).min(span.end),
             Err(_) => span.end.saturating_sub(request.offset.unsigned_abs()).max(min_position),
         };
-        // Start the inotify watch before the first read, so that no later write to the file is missed.
+        // Start the inotify watch before the first read, so that no later write to the file is
+        // missed.
         let follow = match stage.filter(|_| request.follow) {
             Some(stage) => {
                 let writes = self.changes.follow(source.file()).map_err(read_error)?;
@@ -234,7 +237,8 @@ impl Files {
             }
             None => None,
         };
-        // Without `follow`, stop at the file's current end, even if the task appends more during the read.
+        // Without `follow`, stop at the file's current end, even if the task appends more during
+        // the read.
         let end = (!request.follow).then_some(span.end);
         let content =
             Content { source, base, end, skips_holes: absolute_offsets, dropped, fingerprint };
@@ -258,9 +262,10 @@ impl Files {
         self.find_run(&location.framework, executor, Some(container)).ok_or_else(no_sandbox)
     }
 
-    /// Finds a sandbox like [`Self::find_run`], and checks that the caller may access it. The check runs even if the
-    /// sandbox is missing, so a denial does not reveal whether the sandbox exists. If the caller may neither
-    /// access the sandbox nor view its tasks, the result is the same as for an unknown executor.
+    /// Finds a sandbox like [`Self::find_run`], and checks that the caller may access it. The check
+    /// runs even if the sandbox is missing, so a denial does not reveal whether the sandbox exists.
+    /// If the caller may neither access the sandbox nor view its tasks, the result is the same as
+    /// for an unknown executor.
     pub(super) fn find_authorized_run(
         &self,
         caller: &Caller,
@@ -282,13 +287,13 @@ impl Files {
         caller.check_all(Action::AccessSandboxes).map(|()| None)
     }
 
-    /// Finds the sandbox directory of the executor's `container`, or of its latest container if `container` is `None`.
-    /// Sandbox paths contain the agent id, so this looks under the current agent id first, and then under the ids that
-    /// this agent had earlier.
+    /// Finds the sandbox directory of the executor's `container`, or of its latest container if
+    /// `container` is `None`. Sandbox paths contain the agent id, so this looks under the current
+    /// agent id first, and then under the ids that this agent had earlier.
     ///
-    /// A task can make this call block for hours by keeping an old sandbox of the executor locked. The garbage
-    /// collector then waits for that sandbox while holding the lock of the parent directory, and this call needs the
-    /// same lock.
+    /// A task can make this call block for hours by keeping an old sandbox of the executor locked.
+    /// The garbage collector then waits for that sandbox while holding the lock of the parent
+    /// directory, and this call needs the same lock.
     pub(super) fn find_run(
         &self,
         framework: &FrameworkId,
@@ -320,7 +325,8 @@ impl Files {
     }
 }
 
-/// Returns the error for a request without a framework id whose task is unknown, or hidden from the caller.
+/// Returns the error for a request without a framework id whose task is unknown, or hidden from the
+/// caller.
 fn unknown_task(caller: &Caller, task: &TaskId) -> FileError {
     let Err(denied) = caller.check_all(Action::AccessSandboxes) else {
         return FileError::NoTask { task: task.clone() };
@@ -510,7 +516,8 @@ mod tests {
         file.write_all(b"one").unwrap();
         fixture.put_task(TaskStage::Running);
         assert_eq!(lengths.recv().await, Some(3));
-        // The task's stage does not change here, so only inotify can wake the reader that follows the file.
+        // The task's stage does not change here, so only inotify can wake the reader that follows
+        // the file.
         file.write_all(b"two").unwrap();
         assert_eq!(lengths.recv().await, Some(6));
         file.write_all(b"three").unwrap();
@@ -620,8 +627,8 @@ mod tests {
         }
     }
 
-    /// Simulates an attack: a user launches a task with the id of an earlier task that ran as root, and then tries to
-    /// read the earlier task's sandbox.
+    /// Simulates an attack: a user launches a task with the id of an earlier task that ran as root,
+    /// and then tries to read the earlier task's sandbox.
     #[tokio::test]
     async fn authorizes_each_run_by_its_own_user() {
         let fixture = Fixture::new();
@@ -643,7 +650,8 @@ mod tests {
         run_as("root", "c");
         run_as("ann", "d");
         std::fs::create_dir(fixture.sandbox().with_file_name("d")).unwrap();
-        // The `latest` symlink still points to root's earlier sandbox, as it does while the new task is being launched.
+        // The `latest` symlink still points to root's earlier sandbox, as it does while the new
+        // task is being launched.
         symlink("c", fixture.sandbox().with_file_name("latest")).unwrap();
         let acls = r#"{"permissive": false, "access_sandboxes":
             [{"principals": {"values": ["ann"]}, "users": {"values": ["ann"]}}]}"#;

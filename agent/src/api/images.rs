@@ -36,8 +36,9 @@ pub(super) async fn list(
     Ok(ListImagesResponse { images: summaries.into_iter().map(to_proto).collect() })
 }
 
-/// Starts pulling an image, and returns a receiver of progress reports. The registry is contacted even if the image is
-/// already stored. The last report has the digest. Dropping the receiver cancels the pull.
+/// Starts pulling an image, and returns a receiver of progress reports. The registry is contacted
+/// even if the image is already stored. The last report has the digest. Dropping the receiver
+/// cancels the pull.
 pub(super) fn pull(
     images: &Images,
     caller: &Caller,
@@ -164,8 +165,8 @@ mod tests {
 
     use super::*;
 
-    /// The attack: a caller without permissions disconnects while its request waits. The audit log then records an
-    /// interrupted request, and such lines are not rate-limited.
+    /// The attack: a caller without permissions disconnects while its request waits. The audit log
+    /// then records an interrupted request, and such lines are not rate-limited.
     #[test]
     fn denies_removal_and_pruning_without_waiting() {
         let images = Images::new(ImagesConfig::new("/nonexistent"));

@@ -10,7 +10,8 @@ use mezzo_proto::v1::agent::call::SetLoggingLevel;
 use super::encoding::HttpError;
 use super::operator::{logging_level, set_logging_level};
 
-/// Sets the log level to `level` for `duration`. Returns the current level if the query has neither.
+/// Sets the log level to `level` for `duration`. Returns the current level if the query has
+/// neither.
 pub(super) fn toggle(caller: &Caller, query: Option<&str>) -> Response {
     let result = match parse_query(query) {
         Ok(None) => return format!("{}\n", logging_level()).into_response(),

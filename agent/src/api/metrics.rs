@@ -6,8 +6,8 @@ use mezzo_telemetry::Metrics;
 use super::Context;
 use super::encoding::HttpError;
 
-/// Limits how many requests read the snapshot at once. Requests that list tasks have a separate limit, so that
-/// monitoring does not wait for the large responses of other principals.
+/// Limits how many requests read the snapshot at once. Requests that list tasks have a separate
+/// limit, so that monitoring does not wait for the large responses of other principals.
 static SCRAPES: HeavyWork = HeavyWork::new();
 
 /// Calls `render` on a blocking thread, because the snapshot adds up the resources of all tasks.

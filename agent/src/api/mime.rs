@@ -1,7 +1,7 @@
 //! Guesses a file's MIME type from its name.
 
-/// MIME types and their extensions: the part of Mesos' table (`3rdparty/libprocess/src/mime.cpp`) that is relevant to
-/// sandboxes.
+/// MIME types and their extensions: the part of Mesos' table (`3rdparty/libprocess/src/mime.cpp`)
+/// that is relevant to sandboxes.
 const MIME_TYPES: [(&str, &[&str]); 34] = [
     ("application/msword", &["doc", "dot"]),
     ("application/pdf", &["pdf"]),

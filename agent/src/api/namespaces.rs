@@ -1,8 +1,8 @@
 //! The servers that a container reaches from its own network namespace: DNS and the executor API.
 //!
-//! The executor API listens on the namespace's loopback interface, so it works on every network, and on an agent that
-//! listens only on the host's loopback. Its callers look local but are not trusted: they always need a token, and the
-//! only other calls are those for nested containers.
+//! The executor API listens on the namespace's loopback interface, so it works on every network,
+//! and on an agent that listens only on the host's loopback. Its callers look local but are not
+//! trusted: they always need a token, and the only other calls are those for nested containers.
 //!
 //! A v0 executor has no token, and can act only for the container that owns the namespace.
 
@@ -34,7 +34,8 @@ impl NamespaceServices {
         NamespaceServices { dns, key, api: watch::Sender::new(None) }
     }
 
-    /// Starts answering executors. Their connections count towards the `limiter` of the agent's port.
+    /// Starts answering executors. Their connections count towards the `limiter` of the agent's
+    /// port.
     pub(crate) fn open(&self, context: Context, limiter: ConnectionLimiter) {
         self.api.send_replace(Some((context, limiter)));
     }
@@ -93,7 +94,8 @@ impl Services for NamespaceServices {
     }
 }
 
-/// Returns the name under which the launcher holds DNS sockets. The next version of the agent must use the same names.
+/// Returns the name under which the launcher holds DNS sockets. The next version of the agent must
+/// use the same names.
 fn socket_name(clients: DnsClients<'_>) -> String {
     match clients {
         DnsClients::Bridge => "bridge".to_owned(),

@@ -1,8 +1,9 @@
 //! Limits the number of files that API callers have open.
 //!
-//! Reading or following a sandbox file keeps it open, and one connection can request a thousand files. The agent needs
-//! its file descriptors for containers, so all callers together get an eighth of them. Once those are in use, a
-//! principal may open more files only if it holds less than an equal share of them.
+//! Reading or following a sandbox file keeps it open, and one connection can request a thousand
+//! files. The agent needs its file descriptors for containers, so all callers together get an
+//! eighth of them. Once those are in use, a principal may open more files only if it holds less
+//! than an equal share of them.
 
 use std::sync::Arc;
 
@@ -10,8 +11,8 @@ use mezzo_access::{Caller, Principal};
 use mezzo_limits::Budget;
 use parking_lot::Mutex;
 
-/// Divisors for the agent's file descriptor limit. All API callers together may use an eighth of the descriptors, and a
-/// single principal may use a sixteenth.
+/// Divisors for the agent's file descriptor limit. All API callers together may use an eighth of
+/// the descriptors, and a single principal may use a sixteenth.
 const TOTAL_DIVISOR: u64 = 8;
 const PRINCIPAL_DIVISOR: u64 = 16;
 
@@ -65,8 +66,8 @@ impl Drop for OpenFile {
 mod tests {
     use super::*;
 
-    /// Regression test: 21,000 requests that followed one file (like `tail -f`) used up the agent's file descriptors,
-    /// so the agent could not start tasks.
+    /// Regression test: 21,000 requests that followed one file (like `tail -f`) used up the agent's
+    /// file descriptors, so the agent could not start tasks.
     #[test]
     fn limits_open_files_per_principal() {
         let files = OpenFiles::new(1600);

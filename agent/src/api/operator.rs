@@ -66,8 +66,9 @@ async fn answer(context: Context, request: Request) -> Result<Response, HttpErro
     Ok(([(header::CONTENT_TYPE, response_encoding.mime())], body).into_response())
 }
 
-/// Carries out a call, and passes the response to `render`. If the response grows with the number of tasks
-/// or operations, the call and `render` run on a blocking thread, with limited concurrency.
+/// Carries out a call, and passes the response to `render`. If the response grows with the number
+/// of tasks or operations, the call and `render` run on a blocking thread, with limited
+/// concurrency.
 pub(super) async fn invoke<T: Send + 'static>(
     context: &Context,
     caller: &Caller,
@@ -108,8 +109,8 @@ pub(super) async fn invoke<T: Send + 'static>(
             return invoke_other(context, caller, &call).await.map(render);
         }
     };
-    // For the calls that list state, only the call's type (`kind`) matters. Drop the rest, because it could hold much
-    // memory while the request waits for a blocking thread.
+    // For the calls that list state, only the call's type (`kind`) matters. Drop the rest, because
+    // it could hold much memory while the request waits for a blocking thread.
     drop(call);
     let (view, caller) = (context.view.clone(), caller.clone());
     let list = move || {
@@ -124,8 +125,8 @@ fn response_type(kind: Type) -> Option<i32> {
     response::Type::from_str_name(kind.as_str_name()).map(|kind| kind as i32)
 }
 
-/// Carries out a call other than the calls that list tasks, executors, frameworks, operations or containers, which
-/// [`invoke`] handles itself.
+/// Carries out a call other than the calls that list tasks, executors, frameworks, operations or
+/// containers, which [`invoke`] handles itself.
 async fn invoke_other(
     context: &Context,
     caller: &Caller,
@@ -278,8 +279,8 @@ mod tests {
     use super::*;
     use crate::view::View;
 
-    /// Simulates an attack: a principal without permissions sends many calls such as GET_TASKS. Each call copies all
-    /// tasks, which would occupy all worker threads of the async runtime.
+    /// Simulates an attack: a principal without permissions sends many calls such as GET_TASKS.
+    /// Each call copies all tasks, which would occupy all worker threads of the async runtime.
     #[tokio::test]
     async fn builds_lists_on_blocking_threads() {
         let (context, caller) =
@@ -300,8 +301,8 @@ mod tests {
         }
     }
 
-    /// Simulates an attack: a client never reads its large responses. If they counted against the memory budget for
-    /// requests, the large calls of executors would fail.
+    /// Simulates an attack: a client never reads its large responses. If they counted against the
+    /// memory budget for requests, the large calls of executors would fail.
     #[tokio::test]
     async fn unread_response_takes_no_memory_from_requests() {
         let view = View::default();
@@ -318,7 +319,8 @@ mod tests {
         assert!(body.len() > 700_000);
     }
 
-    /// Simulates an attack: a principal without permissions queues small calls that are huge once they are decoded.
+    /// Simulates an attack: a principal without permissions queues small calls that are huge once
+    /// they are decoded.
     #[tokio::test]
     async fn counts_decoded_call_in_memory_budget() {
         let (context, caller) =

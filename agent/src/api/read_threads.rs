@@ -1,8 +1,8 @@
 //! Limits the number of threads that read sandbox files for one principal.
 //!
-//! A task can make such a read wait for hours. For example, lseek(2) needs the file's inode lock, which the task keeps
-//! busy with large writes. Without a limit, these reads would occupy all blocking threads of the runtime, and the agent
-//! could neither launch nor destroy containers.
+//! A task can make such a read wait for hours. For example, lseek(2) needs the file's inode lock,
+//! which the task keeps busy with large writes. Without a limit, these reads would occupy all
+//! blocking threads of the runtime, and the agent could neither launch nor destroy containers.
 
 use std::sync::Arc;
 
@@ -10,7 +10,8 @@ use mezzo_access::{Caller, Principal};
 use mezzo_permits::Permits;
 use tokio::task::{JoinError, spawn_blocking};
 
-/// Maximum number of threads that read files for one principal: a small part of the runtime's 512 blocking threads.
+/// Maximum number of threads that read files for one principal: a small part of the runtime's 512
+/// blocking threads.
 const THREADS_PER_PRINCIPAL: usize = 16;
 
 /// The limits of all principals. Cheap to clone.
@@ -32,8 +33,8 @@ impl ReadThreads {
 }
 
 impl PrincipalThreads {
-    /// Waits for a permit, and runs `read` on a blocking thread. The thread keeps the permit even if the caller
-    /// disconnects.
+    /// Waits for a permit, and runs `read` on a blocking thread. The thread keeps the permit even
+    /// if the caller disconnects.
     pub(super) async fn run<T: Send + 'static>(
         &self,
         read: impl FnOnce() -> T + Send + 'static,

@@ -1,4 +1,5 @@
-//! Streams one file of a sandbox. No byte goes missing silently: either a chunk shows the gap, or the stream fails.
+//! Streams one file of a sandbox. No byte goes missing silently: either a chunk shows the gap, or
+//! the stream fails.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -17,8 +18,9 @@ use super::open_files::OpenFile;
 use super::read_threads::PrincipalThreads;
 use super::source::Source;
 
-/// Reads skip a hole in a sparse file only if the hole has at least this many bytes. Smaller holes are not skipped,
-/// because the kernel can report freshly written data as a small hole while a task appends to the file.
+/// Reads skip a hole in a sparse file only if the hole has at least this many bytes. Smaller holes
+/// are not skipped, because the kernel can report freshly written data as a small hole while a task
+/// appends to the file.
 const HOLE_BYTES_MIN: u64 = 64 << 20;
 
 /// The reason why a part of a file is missing.
@@ -36,8 +38,8 @@ pub(crate) enum Loss {
 #[derive(Debug)]
 pub(super) struct Content {
     pub(super) source: Source,
-    /// Position in `source` that is reported to the caller as offset 0. It is non-zero if the task's output was rotated
-    /// and the caller reads only the current file.
+    /// Position in `source` that is reported to the caller as offset 0. It is non-zero if the
+    /// task's output was rotated and the caller reads only the current file.
     pub(super) base: u64,
     /// Position at which to stop. `None` if the file is followed.
     pub(super) end: Option<u64>,
@@ -78,7 +80,8 @@ impl Content {
         Ok((position, data))
     }
 
-    /// Returns whether a read that has ended at `position` has got the file as it was when it was opened.
+    /// Returns whether a read that has ended at `position` has got the file as it was when it was
+    /// opened.
     fn is_intact(&self, position: u64) -> io::Result<bool> {
         if self.end.is_some_and(|end| position < end) {
             return Ok(false);
@@ -103,7 +106,8 @@ enum State {
     Finished,
 }
 
-/// A file that is being read. Each chunk is read on demand, so that nothing is buffered for a slow caller.
+/// A file that is being read. Each chunk is read on demand, so that nothing is buffered for a slow
+/// caller.
 #[derive(Debug)]
 pub(crate) struct Reader {
     path: String,
@@ -171,15 +175,15 @@ impl Reader {
             changed = stage.changed() => changed.is_err(),
         };
         if is_task_dropped {
-            // The agent has dropped the task from its state, which happens only after the task has ended. No more
-            // data will be appended, so stop following the file.
+            // The agent has dropped the task from its state, which happens only after the task has
+            // ended. No more data will be appended, so stop following the file.
             self.follow = None;
         }
     }
 
     async fn read(&mut self) -> Result<FileChunk, FileError> {
-        // Check whether the task has ended before reading the file. In the opposite order, data that the task writes
-        // between the read and the check would be missed.
+        // Check whether the task has ended before reading the file. In the opposite order, data
+        // that the task writes between the read and the check would be missed.
         let has_ended = match &mut self.follow {
             Some(follow) => *follow.stage.borrow_and_update() == TaskStage::Ended,
             None => true,

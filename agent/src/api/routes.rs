@@ -1,5 +1,5 @@
-//! Routes requests as libprocess does: ignores a `/slave(1)` prefix and trailing slashes, and matches the longest known
-//! prefix.
+//! Routes requests as libprocess does: ignores a `/slave(1)` prefix and trailing slashes, and
+//! matches the longest known prefix.
 
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
@@ -24,7 +24,8 @@ use super::{
     images_grpc, logging, operator, operator_grpc, state, statistics,
 };
 
-/// Endpoints that need the `get_endpoints` permission: the same as in Mesos, plus the Prometheus metrics.
+/// Endpoints that need the `get_endpoints` permission: the same as in Mesos, plus the Prometheus
+/// metrics.
 pub(crate) const GUARDED_ENDPOINTS: &[&str] = &[
     "/containers",
     "/files/debug",
@@ -126,7 +127,8 @@ async fn dispatch(State(context): State<Context>, request: Request) -> Response 
         "/metrics" => {
             let content_type = "application/openmetrics-text; version=1.0.0; charset=utf-8";
             let metrics = context.metrics.clone();
-            // Rendering the metrics reads the cgroup files of all tasks, so run it on a blocking thread.
+            // Rendering the metrics reads the cgroup files of all tasks, so run it on a blocking
+            // thread.
             match run_blocking(move || metrics.render_prometheus()).await {
                 Ok(text) => ([(header::CONTENT_TYPE, content_type)], text).into_response(),
                 Err(error) => error.into_response(),
@@ -166,8 +168,8 @@ async fn dispatch(State(context): State<Context>, request: Request) -> Response 
     }
 }
 
-/// Answers `/health`. The body reports a full or slow disk. The status is 200 even then, because a restart would not
-/// help.
+/// Answers `/health`. The body reports a full or slow disk. The status is 200 even then, because a
+/// restart would not help.
 fn health(context: &Context) -> Response {
     let shortage = context.store.check_disk_space().err().map(|shortage| format!("{shortage}\n"));
     let slowness = context.store.slowness().map(|slowness| format!("{slowness}\n"));
@@ -189,7 +191,8 @@ fn flags(context: &Context) -> String {
 pub(crate) fn endpoint(path: &str) -> &str {
     let path = match path.strip_prefix("/slave(").and_then(|rest| rest.split_once(')')) {
         Some(("1", rest)) if rest.is_empty() || rest.starts_with('/') => rest,
-        // Mesos' v1 executor library takes the prefix from `MESOS_SLAVE_PID`, which has a token under `--allow-v0`.
+        // Mesos' v1 executor library takes the prefix from `MESOS_SLAVE_PID`, which has a token
+        // under `--allow-v0`.
         Some((_, rest @ "/api/v1/executor")) => rest,
         _ => path,
     };

@@ -40,8 +40,8 @@ impl Source {
         }
     }
 
-    /// Returns three positions: the oldest byte that log rotation has not deleted, the first byte of the current (not
-    /// yet rotated) file, and the end of the data.
+    /// Returns three positions: the oldest byte that log rotation has not deleted, the first byte
+    /// of the current (not yet rotated) file, and the end of the data.
     pub(super) fn span(&self) -> io::Result<Span> {
         match self {
             Source::File(file) => Ok(Span { oldest: 0, unrotated: 0, end: file.metadata()?.len() }),
@@ -49,9 +49,10 @@ impl Source {
         }
     }
 
-    /// Reads up to `max` bytes from `position`. If log rotation has deleted that position, reads from the oldest byte
-    /// that still exists. If an ordinary file was truncated to before `position`, reads from its start. Returns the
-    /// position actually read from, and the data, which is empty at the end of the file.
+    /// Reads up to `max` bytes from `position`. If log rotation has deleted that position, reads
+    /// from the oldest byte that still exists. If an ordinary file was truncated to before
+    /// `position`, reads from its start. Returns the position actually read from, and the data,
+    /// which is empty at the end of the file.
     pub(super) fn read(&self, position: u64, max: usize) -> io::Result<(u64, Bytes)> {
         let file = match self {
             Source::File(file) => file,
@@ -64,8 +65,8 @@ impl Source {
         Ok((position, Bytes::from(buffer)))
     }
 
-    /// Skips a hole in a sparse file: returns the position of the first data at or after `position`, or the end of the
-    /// file.
+    /// Skips a hole in a sparse file: returns the position of the first data at or after
+    /// `position`, or the end of the file.
     pub(super) fn next_written(&self, position: u64) -> io::Result<u64> {
         match self {
             Source::File(file) => Ok(first_data(file, position)?.max(position)),

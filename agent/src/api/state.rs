@@ -43,9 +43,9 @@ struct Executors<'a> {
     completed: Vec<(&'a Executor, Tasks<'a>)>,
 }
 
-/// Groups the executors and their tasks by framework id. If several executors have had the same id, all their tasks are
-/// listed under the first of them only. Listing the tasks under each of them would make the response grow
-/// quadratically.
+/// Groups the executors and their tasks by framework id. If several executors have had the same id,
+/// all their tasks are listed under the first of them only. Listing the tasks under each of them
+/// would make the response grow quadratically.
 fn by_framework(overview: &Overview) -> HashMap<&str, Executors<'_>> {
     fn key(task: &v1::Task) -> (&str, &str) {
         let executor = task.executor_id.as_ref().map_or("", |id| id.value.as_str());
@@ -391,8 +391,9 @@ mod tests {
         assert_eq!(state_json(&view).get("drain_config"), None);
     }
 
-    /// Simulates an attack: a framework launches a large task many times with the same id. If each launch's executor
-    /// listed the tasks of all launches, the `/state` response would grow quadratically.
+    /// Simulates an attack: a framework launches a large task many times with the same id. If each
+    /// launch's executor listed the tasks of all launches, the `/state` response would grow
+    /// quadratically.
     #[tokio::test]
     async fn lists_each_run_of_reused_task_id_once() {
         let view = view();

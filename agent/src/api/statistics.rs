@@ -1,5 +1,5 @@
-//! Resource usage of tasks: GET_CONTAINERS, `/containers` and `/monitor/statistics` as in Mesos, and the gRPC
-//! equivalent.
+//! Resource usage of tasks: GET_CONTAINERS, `/containers` and `/monitor/statistics` as in Mesos,
+//! and the gRPC equivalent.
 
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
@@ -34,8 +34,9 @@ pub(super) async fn run_blocking<T: Send + 'static>(
     })
 }
 
-/// Measures all containers that the caller may view, and passes the readings to `render`. Both steps run on
-/// a blocking thread, because the task names can add up to hundreds of megabytes of JSON.
+/// Measures all containers that the caller may view, and passes the readings to `render`. Both
+/// steps run on a blocking thread, because the task names can add up to hundreds of megabytes of
+/// JSON.
 async fn measure_visible<T: Send + 'static>(
     context: &Context,
     caller: &Caller,
@@ -114,8 +115,8 @@ pub(super) async fn task_statistics(
         name: reading.target.name,
         role: reading.target.role,
         statistics: Some(reading.statistics),
-        // `denials` lists the port and device accesses that eBPF denied to the task. The list is empty unless the
-        // request names a single task.
+        // `denials` lists the port and device accesses that eBPF denied to the task. The list is
+        // empty unless the request names a single task.
         denials: std::mem::take(&mut denials),
     };
     let tasks = tasks.into_iter().map(statistics).collect();

@@ -26,8 +26,8 @@ use crate::view::View;
 pub(crate) struct Drivers(Option<Arc<Executors<Api>>>);
 
 impl Drivers {
-    /// Prepares to serve at `address`, on the host or in a container's `own_network`. Asks the recovered executors
-    /// whose containers are `in_network` to register again.
+    /// Prepares to serve at `address`, on the host or in a container's `own_network`. Asks the
+    /// recovered executors whose containers are `in_network` to register again.
     pub(crate) fn start(
         context: &Context,
         address: SocketAddr,
@@ -60,7 +60,8 @@ impl Drivers {
         Drivers(Some(executors))
     }
 
-    /// Adds the middleware that takes all v0 messages. It must run before the authentication, which v0 does differently.
+    /// Adds the middleware that takes all v0 messages. It must run before the authentication, which
+    /// v0 does differently.
     pub(crate) fn wrap(self, router: Router) -> Router {
         router.layer(from_fn(move |request: Request, next: Next| {
             let drivers = is_message(request.method(), request.headers()).then(|| self.clone());
@@ -79,13 +80,15 @@ impl Drivers {
 struct Api {
     executors: ExecutorHandle,
     view: View,
-    /// The only container that can reach the socket, and its namespace. `None` on the host's network.
+    /// The only container that can reach the socket, and its namespace. `None` on the host's
+    /// network.
     container: Option<ContainerId>,
     namespace: Option<Namespace>,
 }
 
 impl Api {
-    /// Returns the only container for which `driver` may act, or `None` if it may act for any container.
+    /// Returns the only container for which `driver` may act, or `None` if it may act for any
+    /// container.
     fn container_of(&self, driver: &Driver) -> Option<ContainerId> {
         self.container.clone().or_else(|| Some(driver.claims.as_ref()?.cid.as_str().into()))
     }

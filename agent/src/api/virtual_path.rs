@@ -1,6 +1,7 @@
-//! Resolves Mesos' virtual sandbox paths, `/frameworks/<framework>/executors/<executor>/runs/<container or latest>/…`,
-//! to directories. Below a sandbox, `tasks/<task>` and `containers/<id>` lead to the sandboxes of nested containers.
-//! `/containers/<id>` is the sandbox of a standalone container.
+//! Resolves Mesos' virtual sandbox paths,
+//! `/frameworks/<framework>/executors/<executor>/runs/<container or latest>/…`, to directories.
+//! Below a sandbox, `tasks/<task>` and `containers/<id>` lead to the sandboxes of nested
+//! containers. `/containers/<id>` is the sandbox of a standalone container.
 
 use std::path::PathBuf;
 
@@ -29,7 +30,8 @@ struct ParsedSandboxPath<'a> {
 }
 
 impl Files {
-    /// Returns two virtual paths for each container whose tasks the caller may view: with `latest` and with the container id.
+    /// Returns two virtual paths for each container whose tasks the caller may view: with `latest`
+    /// and with the container id.
     pub(super) fn virtual_paths(&self, caller: &Caller) -> Vec<String> {
         let viewer = self.view.seen_by(caller);
         let mut paths = Vec::new();
@@ -70,8 +72,8 @@ impl Files {
 
     fn parse_path<'a>(&self, path: &'a str) -> Option<ParsedSandboxPath<'a>> {
         let relative = match self.work_dir.to_str().and_then(|work| path.strip_prefix(work)) {
-            // The path is a real path in the work directory: `slaves/<agent>/frameworks/…`. Ignore the agent id in it,
-            // because the container id is enough to identify the sandbox.
+            // The path is a real path in the work directory: `slaves/<agent>/frameworks/…`. Ignore
+            // the agent id in it, because the container id is enough to identify the sandbox.
             Some(real) => {
                 let (slaves, rest) = real.strip_prefix('/')?.split_once('/')?;
                 let (_agent, rest) = rest.split_once('/')?;
@@ -117,7 +119,8 @@ impl Files {
         Some(parsed)
     }
 
-    /// Follows the leading `containers/<id>` of a path in the container `name`, as long as they name known containers.
+    /// Follows the leading `containers/<id>` of a path in the container `name`, as long as they
+    /// name known containers.
     fn descend<'a>(
         &self,
         mut parsed: ParsedSandboxPath<'a>,

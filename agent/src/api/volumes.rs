@@ -20,7 +20,8 @@ use super::operator_grpc::http_error_status;
 #[derive(Clone, Debug)]
 pub(crate) struct VolumeApi {
     disks: Arc<Disks>,
-    /// Locked during a removal. A task can block removals, which must not use up the blocking threads.
+    /// Locked during a removal. A task can block removals, which must not use up the blocking
+    /// threads.
     storage: Arc<Mutex<Arc<Volumes>>>,
 }
 

@@ -1,8 +1,9 @@
 //! Records which agent owns a runtime directory.
 //!
-//! Containers outlive their agent. An agent without records considers itself new and kills the containers it finds,
-//! which is disastrous if the disk with the records is merely not mounted. So the agent id is also stored in the
-//! runtime directory, which lasts until reboot like the containers, and both ids must match.
+//! Containers outlive their agent. An agent without records considers itself new and kills the
+//! containers it finds, which is disastrous if the disk with the records is merely not mounted. So
+//! the agent id is also stored in the runtime directory, which lasts until reboot like the
+//! containers, and both ids must match.
 
 use std::fs;
 use std::io;

@@ -1,6 +1,7 @@
 //! Keeps the eBPF maps and the DNS table equal to the master's stable addresses.
 //!
-//! An address enters the map before its names enter the table, and leaves it after them. So it works whenever it resolves.
+//! An address enters the map before its names enter the table, and leaves it after them. So it
+//! works whenever it resolves.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -22,7 +23,8 @@ type Ports = BTreeMap<u16, BTreeSet<SocketAddrV4>>;
 pub(super) struct Conditions {
     pub(super) tunnel_port: Option<u16>,
     pub(super) gateway: Option<Ipv4Addr>,
-    /// The range of the cluster network, if the agent has no tunnel. Connections to it would go to another network.
+    /// The range of the cluster network, if the agent has no tunnel. Connections to it would go to
+    /// another network.
     pub(super) unreachable: Option<Ipv4Net>,
 }
 
@@ -77,7 +79,8 @@ impl Addresses {
     /// Applies a response. `conditions` is `None` while the network is off. Blocks.
     pub(super) fn apply(&mut self, conditions: Option<Conditions>, response: WatchResponse) {
         self.needs_sweep |= response.synced;
-        // Restoring an old backup can turn the network off. Running tasks then keep their addresses.
+        // Restoring an old backup can turn the network off. Running tasks then keep their
+        // addresses.
         let Some(conditions) = conditions else { return };
         let mut changed = BTreeSet::new();
         for address in response.removed_addresses.into_iter().map(Ipv4Addr::from_bits) {

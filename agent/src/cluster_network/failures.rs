@@ -5,7 +5,8 @@ use std::time::Duration;
 use mezzo_types::{Backoff, Pauses};
 
 const PAUSES: Pauses = Pauses { first: Duration::from_millis(20), longest: Duration::from_secs(2) };
-/// Number of consecutive failures that count as lasting. A change of leader ends the registration after fewer failures.
+/// Number of consecutive failures that count as lasting. A change of leader ends the registration
+/// after fewer failures.
 const LASTING_COUNT: u64 = 8;
 /// Lifetime from which a stream counts as having worked.
 const WORKING_LIFETIME: Duration = Duration::from_secs(60);

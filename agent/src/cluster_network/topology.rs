@@ -20,8 +20,9 @@ pub(super) struct Topology {
 }
 
 impl Topology {
-    /// Returns the new assignment of the agent at `address`, if the response changes it. An incomplete snapshot gives no
-    /// assignment, because the tunnel would lose the peers that are yet to come.
+    /// Returns the new assignment of the agent at `address`, if the response changes it. An
+    /// incomplete snapshot gives no assignment, because the tunnel would lose the peers that are
+    /// yet to come.
     pub(super) fn apply(
         &mut self,
         response: &WatchResponse,
@@ -54,7 +55,8 @@ impl Topology {
         gateway: Option<Ipv4Addr>,
     ) -> Option<Conditions> {
         let settings = self.membership.settings.as_ref()?;
-        // An existing tunnel may work in spite of a problem, and an agent without problems is about to get its tunnel.
+        // An existing tunnel may work in spite of a problem, and an agent without problems is about
+        // to get its tunnel.
         let lacks_tunnel = report.subnet.is_none()
             && (report.problem.is_some() || self.membership.subnet.is_empty());
         let unreachable = if lacks_tunnel { settings.range.parse::<Ipv4Net>().ok() } else { None };

@@ -1,5 +1,5 @@
-//! Saves the names of stable addresses, so that a restarted agent answers them before it reaches a master. The backends
-//! need no file, because they stay in the pinned eBPF map.
+//! Saves the names of stable addresses, so that a restarted agent answers them before it reaches a
+//! master. The backends need no file, because they stay in the pinned eBPF map.
 
 use std::fs;
 use std::io::{self, Write};

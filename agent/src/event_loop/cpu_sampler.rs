@@ -1,4 +1,5 @@
-//! Reads the scheduler's counters for lending on a blocking thread, so that many containers do not stall the event loop.
+//! Reads the scheduler's counters for lending on a blocking thread, so that many containers do not
+//! stall the event loop.
 
 use std::collections::BTreeMap;
 

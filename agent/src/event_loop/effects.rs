@@ -15,10 +15,11 @@ use crate::event_loop::volume_creator::CREATION_TIMEOUT;
 #[derive(Debug)]
 pub(super) enum Action {
     Effect(Box<Effect>),
-    /// Tell the containerizer to drop its state of this container, because the container's checkpoint record was
-    /// deleted.
+    /// Tell the containerizer to drop its state of this container, because the container's
+    /// checkpoint record was deleted.
     Forget(ContainerId),
-    /// Write the agent's id to the runtime directory. An agent refuses to start if its store lacks that id.
+    /// Write the agent's id to the runtime directory. An agent refuses to start if its store lacks
+    /// that id.
     MarkRuntimeDirectory,
 }
 
@@ -90,8 +91,8 @@ impl EventLoop {
                 self.executors.answer(request, result);
             }
             Effect::ExecutorEvent { stream, event, .. } => {
-                // `send` disconnects an executor whose queue is full. The result can be ignored, because the core
-                // learns of the disconnect through `ExecutorMessage::Gone`.
+                // `send` disconnects an executor whose queue is full. The result can be ignored,
+                // because the core learns of the disconnect through `ExecutorMessage::Gone`.
                 let core = &self.agent.core;
                 self.executors.send(stream, *event, |framework| core.principal_of(framework));
             }

@@ -1,4 +1,5 @@
-//! Connects executors to the event loop: a handle for the API, and the event loop's side of the event streams.
+//! Connects executors to the event loop: a handle for the API, and the event loop's side of the
+//! event streams.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,35 +17,36 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
 use crate::event_loop::waiting_memory::{QueuedMessage, WaitingMemory};
 
-/// Maximum number of queued events per executor; large enough for any single burst of events. An executor whose queue
-/// overflows is disconnected, and catches up when it resubscribes.
+/// Maximum number of queued events per executor; large enough for any single burst of events. An
+/// executor whose queue overflows is disconnected, and catches up when it resubscribes.
 const STREAM_EVENTS_MAX: usize = 1024;
-/// Maximum bytes of events that are queued for the executors of one framework. An executor receives all its queued
-/// tasks at once when it subscribes, and the limit leaves room for that burst.
+/// Maximum bytes of events that are queued for the executors of one framework. An executor receives
+/// all its queued tasks at once when it subscribes, and the limit leaves room for that burst.
 const FRAMEWORK_EVENT_BYTES_MAX: usize = 128 << 20;
 /// Maximum bytes of queued events for all frameworks together.
 ///
-/// The limit is soft: a framework or principal that uses less than an equal share still gets memory (see
-/// `FrameworkBudget`).
+/// The limit is soft: a framework or principal that uses less than an equal share still gets memory
+/// (see `FrameworkBudget`).
 const EVENT_BYTES_MAX: usize = 256 << 20;
-/// Maximum number of executor calls queued for the event loop. Further callers wait until the queue has room.
+/// Maximum number of executor calls queued for the event loop. Further callers wait until the queue
+/// has room.
 pub(crate) const CALLS_MAX: usize = 1024;
-/// Number of slots that one framework has in the queue of executor calls. A call takes one slot, and each update in a
-/// SUBSCRIBE takes another. When a framework has no free slots, its calls wait outside the queue, so the calls of other
-/// frameworks can overtake them.
+/// Number of slots that one framework has in the queue of executor calls. A call takes one slot,
+/// and each update in a SUBSCRIBE takes another. When a framework has no free slots, its calls wait
+/// outside the queue, so the calls of other frameworks can overtake them.
 const FRAMEWORK_SLOTS: usize = 64;
-/// Maximum memory of the queued calls of all frameworks together. A single framework may use half of this limit, which
-/// is enough for the largest allowed call.
+/// Maximum memory of the queued calls of all frameworks together. A single framework may use half
+/// of this limit, which is enough for the largest allowed call.
 ///
-/// The limit is soft: a framework or principal that uses less than an equal share still gets memory (see
-/// `FrameworkBudget`).
+/// The limit is soft: a framework or principal that uses less than an equal share still gets memory
+/// (see `FrameworkBudget`).
 const CALL_BYTES_MAX: usize = 2 * MAX_DECODED_BYTES;
-/// Estimated memory of the checkpoint records and events that one executor call can cause. Each unacknowledged status
-/// update that a SUBSCRIBE call resends counts as one more call.
+/// Estimated memory of the checkpoint records and events that one executor call can cause. Each
+/// unacknowledged status update that a SUBSCRIBE call resends counts as one more call.
 const EFFECT_BYTES: usize = 128 << 10;
-/// Memory limit for the executor calls that the event loop has received but not answered, including the records and
-/// events that they cause. While the disk is full or slow, those records and events stay in memory, even if the
-/// executors disconnect.
+/// Memory limit for the executor calls that the event loop has received but not answered, including
+/// the records and events that they cause. While the disk is full or slow, those records and events
+/// stay in memory, even if the executors disconnect.
 const UNANSWERED_BYTES_MAX: usize = 64 << 20;
 
 type ExecutorCallResult = Result<ExecutorAnswer, ExecutorRefusal>;
@@ -54,8 +56,8 @@ type ExecutorCallResult = Result<ExecutorAnswer, ExecutorRefusal>;
 pub(crate) enum ExecutorMessage {
     Call {
         call: QueuedMessage<Box<Call>>,
-        /// Estimated memory in bytes that the call needs, including the checkpoint records and events that it can
-        /// cause.
+        /// Estimated memory in bytes that the call needs, including the checkpoint records and
+        /// events that it can cause.
         bytes: usize,
         /// The container id in the executor's authentication token; see [`Input::ExecutorCall`].
         container: Option<ContainerId>,
@@ -117,7 +119,8 @@ impl ExecutorHandle {
         self.queue(call, container, None).await?.await.map_err(|_| DispatchError::ShuttingDown)
     }
 
-    /// Sends a SUBSCRIBE call to the event loop. If the call is accepted, returns the executor's event stream.
+    /// Sends a SUBSCRIBE call to the event loop. If the call is accepted, returns the executor's
+    /// event stream.
     pub(crate) async fn subscribe(
         &self,
         call: Call,
@@ -127,8 +130,8 @@ impl ExecutorHandle {
         let stream = ExecutorStreamId(self.next_stream.fetch_add(1, Ordering::Relaxed));
         let (sender, events) = mpsc::channel(STREAM_EVENTS_MAX);
         let answer = self.queue(call, container, Some((stream, sender))).await?;
-        // Create the subscription before waiting, so that its `Drop` reports the stream's end even if this future is
-        // cancelled.
+        // Create the subscription before waiting, so that its `Drop` reports the stream's end even
+        // if this future is cancelled.
         let subscription = Subscription { stream, events, inbox: self.inbox.clone() };
         let answer = answer.await.map_err(|_| DispatchError::ShuttingDown)?;
         Ok(answer.map(|_| subscription))
@@ -181,16 +184,16 @@ impl Subscription {
 impl Drop for Subscription {
     fn drop(&mut self) {
         let (inbox, gone) = (self.inbox.clone(), ExecutorMessage::Gone(self.stream));
-        // A destructor cannot await, so a task sends the message. The send fails harmlessly if the event loop has
-        // stopped.
+        // A destructor cannot await, so a task sends the message. The send fails harmlessly if the
+        // event loop has stopped.
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             runtime.spawn(async move { inbox.send(gone).await.ok() });
         }
     }
 }
 
-/// The event loop's state for connected executors: the sending end of each executor's event stream, and the reply
-/// channel of each call that is not answered yet.
+/// The event loop's state for connected executors: the sending end of each executor's event stream,
+/// and the reply channel of each call that is not answered yet.
 #[derive(Debug)]
 pub(crate) struct Executors {
     streams: HashMap<ExecutorStreamId, (FrameworkId, mpsc::Sender<QueuedMessage<ExecutorEvent>>)>,
@@ -212,8 +215,8 @@ impl Executors {
         }
     }
 
-    /// Returns whether the event loop may take another executor message. Returns false while the unanswered calls hold
-    /// `UNANSWERED_BYTES_MAX` or more.
+    /// Returns whether the event loop may take another executor message. Returns false while the
+    /// unanswered calls hold `UNANSWERED_BYTES_MAX` or more.
     pub(crate) fn has_capacity(&self) -> bool {
         self.unanswered_bytes < UNANSWERED_BYTES_MAX
     }
@@ -248,7 +251,8 @@ impl Executors {
         }
     }
 
-    /// Queues an event for an executor. If the queue is full, disconnects the executor and returns false.
+    /// Queues an event for an executor. If the queue is full, disconnects the executor and returns
+    /// false.
     pub(crate) fn send<'a>(
         &mut self,
         stream: ExecutorStreamId,
@@ -258,7 +262,8 @@ impl Executors {
         let Some((framework, events)) = self.streams.get(&stream) else { return true };
         let sent = match self.memory.hold(framework, principal_of(framework), event.bytes(), event)
         {
-            // Ignore a closed stream here: the event loop learns about it through `ExecutorMessage::Gone`.
+            // Ignore a closed stream here: the event loop learns about it through
+            // `ExecutorMessage::Gone`.
             Some(event) => {
                 !matches!(events.try_send(event), Err(mpsc::error::TrySendError::Full(_)))
             }
@@ -306,8 +311,8 @@ mod tests {
         (executors, subscription, stream, messages)
     }
 
-    /// Simulates an attack on the agent's memory: a framework sends large messages to an executor that does not read
-    /// them.
+    /// Simulates an attack on the agent's memory: a framework sends large messages to an executor
+    /// that does not read them.
     #[tokio::test]
     async fn bounds_memory_of_unread_events() {
         let (mut executors, mut subscription, stream, _messages) = open_stream().await;
@@ -328,8 +333,8 @@ mod tests {
         );
     }
 
-    /// Simulates an attack on the agent's memory: an executor sends large calls and disconnects, while a full disk
-    /// delays all answers.
+    /// Simulates an attack on the agent's memory: an executor sends large calls and disconnects,
+    /// while a full disk delays all answers.
     #[tokio::test]
     async fn bounds_memory_of_abandoned_calls() {
         let (handle, mut messages) = ExecutorHandle::new();
@@ -349,8 +354,8 @@ mod tests {
         assert!(executors.has_capacity());
     }
 
-    /// Simulates an attack: an executor floods a restarted agent with calls, so that other executors miss the deadline
-    /// to resubscribe.
+    /// Simulates an attack: an executor floods a restarted agent with calls, so that other
+    /// executors miss the deadline to resubscribe.
     #[tokio::test]
     async fn calls_of_one_framework_do_not_fill_the_queue() {
         use futures::FutureExt;

@@ -1,8 +1,9 @@
 //! Decides what happens to the effects that wait for a checkpoint write while the disk is full.
 //!
-//! A task can keep the disk full for as long as it runs. The agent must therefore be able to register and to kill tasks
-//! without writing, and the waiting effects must take bounded memory. The same applies to a disk that has stalled while
-//! the master keeps sending. If the agent restarts before the writes finish, it forgets why it has killed a task.
+//! A task can keep the disk full for as long as it runs. The agent must therefore be able to
+//! register and to kill tasks without writing, and the waiting effects must take bounded memory.
+//! The same applies to a disk that has stalled while the master keeps sending. If the agent
+//! restarts before the writes finish, it forgets why it has killed a task.
 
 use std::collections::BTreeSet;
 
@@ -15,8 +16,9 @@ use mezzo_types::{ContainerId, Uuid16};
 
 use super::Action;
 
-/// Maximum memory of the waiting messages to the master and to executors. Frameworks can cause such messages at any
-/// rate. Beyond this limit, the agent discards those whose loss the protocols tolerate.
+/// Maximum memory of the waiting messages to the master and to executors. Frameworks can cause such
+/// messages at any rate. Beyond this limit, the agent discards those whose loss the protocols
+/// tolerate.
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
 /// Estimated memory of a waiting message, in addition to its content.
 const OVERHEAD_BYTES: usize = 1 << 10;
@@ -28,7 +30,8 @@ pub(super) enum Verdict {
     Now(Action),
     Wait(Action),
     Discard,
-    /// Fail this CREATE operation. Otherwise the messages that wait for it, such as kills, would wait for the disk too.
+    /// Fail this CREATE operation. Otherwise the messages that wait for it, such as kills, would
+    /// wait for the disk too.
     FailCreation(Uuid16),
 }
 
@@ -40,8 +43,8 @@ pub(super) struct FullDisk {
     /// The executor's stream and the task id of each waiting KILL event.
     kills: BTreeSet<(ExecutorStreamId, String)>,
     message_bytes: usize,
-    /// The link on which a message was discarded. Later messages are discarded too, because the master expects all
-    /// messages of a link in order.
+    /// The link on which a message was discarded. Later messages are discarded too, because the
+    /// master expects all messages of a link in order.
     broken_link: Option<LinkId>,
 }
 
@@ -64,8 +67,8 @@ impl FullDisk {
             Effect::Send { message, .. } if is_reregistration(message) => Verdict::Now(action),
             Effect::Send { link, .. } if self.broken_link == Some(*link) => Verdict::Discard,
             Effect::Send { link, message, .. } if !self.try_reserve(memory_of(&**message)) => {
-                // Reconnect, so that the agent resends its updates. This `CloseLink` waits for the disk, unlike those
-                // of the core, so kills still arrive until then.
+                // Reconnect, so that the agent resends its updates. This `CloseLink` waits for the
+                // disk, unlike those of the core, so kills still arrive until then.
                 self.broken_link = Some(*link);
                 let reason = "messages to the master were discarded while the disk was full";
                 let close = Effect::CloseLink { link: *link, reason: reason.to_owned() };
@@ -79,13 +82,15 @@ impl FullDisk {
         }
     }
 
-    /// Notes that a container is being launched. Returns whether that launch had waited, and may have held up a kill.
+    /// Notes that a container is being launched. Returns whether that launch had waited, and may
+    /// have held up a kill.
     pub(super) fn mark_launched(&mut self, container: &ContainerId) -> bool {
         self.pending_launches.remove(container)
     }
 
-    /// Returns whether an event for an executor may wait. Mesos does not guarantee the delivery of a MESSAGE, and a
-    /// repeated KILL adds nothing. The number of all other events is bounded by the agent's tasks.
+    /// Returns whether an event for an executor may wait. Mesos does not guarantee the delivery of
+    /// a MESSAGE, and a repeated KILL adds nothing. The number of all other events is bounded by
+    /// the agent's tasks.
     fn may_wait(&mut self, stream: ExecutorStreamId, event: &Event) -> bool {
         let is_optional = match &event.kill {
             Some(kill) => !self.kills.insert((stream, kill.task_id.value.clone())),
@@ -104,7 +109,8 @@ impl FullDisk {
     }
 }
 
-/// Returns whether `message` registers an agent that already has an id. A new agent has no tasks to kill.
+/// Returns whether `message` registers an agent that already has an id. A new agent has no tasks to
+/// kill.
 fn is_reregistration(message: &AgentToMaster) -> bool {
     let Some(Register(register)) = &message.message else { return false };
     register.agent_info.as_ref().is_some_and(|info| info.id.is_some())
@@ -130,7 +136,8 @@ mod tests {
         Action::Effect(Box::new(Effect::Send { link, message, after: Position(1) }))
     }
 
-    /// The attack: a framework sends messages to its executor without end. Returns the state at the memory limit.
+    /// The attack: a framework sends messages to its executor without end. Returns the state at the
+    /// memory limit.
     fn flooded() -> FullDisk {
         let mut full_disk = FullDisk::default();
         let message = || Event { message: Some(event::Message::default()), ..Event::default() };
@@ -144,7 +151,8 @@ mod tests {
         full_disk
     }
 
-    /// The attack: a framework starts a CREATE just before its task fills the disk, so that its kills are deferred.
+    /// The attack: a framework starts a CREATE just before its task fills the disk, so that its
+    /// kills are deferred.
     #[test]
     fn fails_creation_of_volumes() {
         let (operation, volumes) =
@@ -154,7 +162,8 @@ mod tests {
         assert!(matches!(verdict, Verdict::FailCreation(failed) if failed == operation));
     }
 
-    /// A kill that overtook the launch would find no container, and the task would then start and keep running.
+    /// A kill that overtook the launch would find no container, and the task would then start and
+    /// keep running.
     #[test]
     fn kill_waits_only_for_the_launch_of_its_own_container() {
         let spec = Box::new(ContainerSpec {

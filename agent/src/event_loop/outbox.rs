@@ -1,5 +1,5 @@
-//! Delays the agent core's effects, such as messages and launches, until the checkpoint records that they depend on are
-//! durable.
+//! Delays the agent core's effects, such as messages and launches, until the checkpoint records
+//! that they depend on are durable.
 
 use std::collections::VecDeque;
 
@@ -33,9 +33,9 @@ impl<E> Outbox<E> {
         self.waiting.push_back((after, effect));
     }
 
-    /// Notes that the store has received a batch of checkpoints, which ends at `position`. If `is_pending` is
-    /// true, the batch counts as durable only after [`Self::mark_synced`]. Until then, a further batch must be
-    /// pending too.
+    /// Notes that the store has received a batch of checkpoints, which ends at `position`. If
+    /// `is_pending` is true, the batch counts as durable only after [`Self::mark_synced`]. Until
+    /// then, a further batch must be pending too.
     pub(crate) fn mark_written(&mut self, position: Position, is_pending: bool) {
         self.written = position;
         if !is_pending {
@@ -78,8 +78,8 @@ impl<E> Outbox<E> {
         self.reviewed > 0
     }
 
-    /// Passes the waiting effects that no earlier call has seen to `keep`, oldest first. The effect that `keep` returns
-    /// goes on waiting in the same place.
+    /// Passes the waiting effects that no earlier call has seen to `keep`, oldest first. The effect
+    /// that `keep` returns goes on waiting in the same place.
     pub(crate) fn review(&mut self, mut keep: impl FnMut(E) -> Option<E>) {
         let unreviewed = Vec::from_iter(self.waiting.drain(self.reviewed..));
         let kept =

@@ -1,5 +1,5 @@
-//! Detects that the agent's port is overloaded or that ephemeral ports are scarce. Both can keep executors from
-//! subscribing.
+//! Detects that the agent's port is overloaded or that ephemeral ports are scarce. Both can keep
+//! executors from subscribing.
 
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -10,11 +10,12 @@ use tokio::net::TcpListener;
 
 use super::ephemeral_ports;
 
-/// Length of the listen queue that counts as an overload. The queue is almost empty while the agent keeps up, and a
-/// long queue delays new connections even if it never overflows.
+/// Length of the listen queue that counts as an overload. The queue is almost empty while the agent
+/// keeps up, and a long queue delays new connections even if it never overflows.
 const LONG_QUEUE: u32 = 64;
 
-/// Observes the listen queue and the connection limiter of the agent's port, and the ports that its clients need.
+/// Observes the listen queue and the connection limiter of the agent's port, and the ports that its
+/// clients need.
 #[derive(Debug)]
 pub(crate) struct PortLoad {
     listener: OwnedFd,
@@ -34,7 +35,8 @@ impl PortLoad {
         Ok(PortLoad { listener, limiter, ephemeral_ports, losses: 0 })
     }
 
-    /// Returns whether the port has turned away a connection since the previous call, or has a long queue now.
+    /// Returns whether the port has turned away a connection since the previous call, or has a long
+    /// queue now.
     pub(super) fn check_overload(&mut self) -> bool {
         // `listen_queue` fails only for a descriptor that is not a TCP socket.
         let queue = listen_queue(self.listener.as_fd()).unwrap_or_default();
@@ -60,8 +62,8 @@ mod tests {
     use super::*;
     use crate::start::offered_ports;
 
-    /// Opens a port that never accepts connections, and connects to it until it is overloaded, at most `attempts`
-    /// times.
+    /// Opens a port that never accepts connections, and connects to it until it is overloaded, at
+    /// most `attempts` times.
     fn flood(backlog: u32, attempts: u32) -> PortLoad {
         let socket = TcpSocket::new_v4().expect("a socket");
         socket.bind(([127, 0, 0, 1], 0).into()).expect("binds");
@@ -71,7 +73,8 @@ mod tests {
         let mut load = PortLoad::new(&listener, limiter, Vec::new()).expect("a copy");
         assert!(!load.check_overload());
         let overloaded = (0..attempts).any(|_| {
-            // A connection stays in the accept queue even if it is closed. Once the queue is full, connecting times out.
+            // A connection stays in the accept queue even if it is closed. Once the queue is full,
+            // connecting times out.
             drop(TcpStream::connect_timeout(&address, Duration::from_millis(100)));
             load.check_overload()
         });
@@ -89,7 +92,8 @@ mod tests {
         assert!(flood(4 * LONG_QUEUE, 2 * LONG_QUEUE).check_overload());
     }
 
-    /// Runs in a network namespace with 64 ephemeral ports. The reserved ports stay free, but clients cannot use them.
+    /// Runs in a network namespace with 64 ephemeral ports. The reserved ports stay free, but
+    /// clients cannot use them.
     #[test]
     fn reports_that_a_task_holds_nearly_all_ephemeral_ports() {
         let attack = || {

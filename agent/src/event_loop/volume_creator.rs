@@ -1,10 +1,11 @@
 //! Creates volumes outside the event loop.
 //!
-//! Creating a volume lists its directory, which can block. If the directory is left over from an earlier volume, a task
-//! can keep the directory locked for hours.
+//! Creating a volume lists its directory, which can block. If the directory is left over from an
+//! earlier volume, a task can keep the directory locked for hours.
 //!
-//! A creation that has timed out cannot be cancelled, so all later creations fail until it ends. Although it keeps
-//! running, it cannot race with the removal of its volumes: only a successfully created volume can be destroyed.
+//! A creation that has timed out cannot be cancelled, so all later creations fail until it ends.
+//! Although it keeps running, it cannot race with the removal of its volumes: only a successfully
+//! created volume can be destroyed.
 
 use std::future::pending;
 use std::time::Duration;
@@ -14,11 +15,13 @@ use mezzo_types::Uuid16;
 use tokio::task::{JoinError, JoinHandle, spawn_blocking};
 use tokio::time::{Instant, timeout_at};
 
-/// Maximum time that the core waits for a creation. It is long enough for the syncs of a slow disk. Without a limit, a
-/// task could block a CREATE forever, and the request to kill that task would wait behind the CREATE.
+/// Maximum time that the core waits for a creation. It is long enough for the syncs of a slow disk.
+/// Without a limit, a task could block a CREATE forever, and the request to kill that task would
+/// wait behind the CREATE.
 pub(super) const CREATION_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Failure to create the volumes of an operation. The framework gets the message, which therefore includes the cause.
+/// Failure to create the volumes of an operation. The framework gets the message, which therefore
+/// includes the cause.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CreationError {
     #[error(
@@ -47,13 +50,14 @@ pub(super) enum CreationError {
 #[derive(Debug, Default)]
 pub(super) struct VolumeCreator {
     task: Option<JoinHandle<Result<(), CreationError>>>,
-    /// The operation that waits for `task`, and its deadline. `None` after the result has been reported.
+    /// The operation that waits for `task`, and its deadline. `None` after the result has been
+    /// reported.
     waiting: Option<(Uuid16, Instant)>,
 }
 
 impl VolumeCreator {
-    /// Starts creating a volume, by running the closure `make` on a blocking thread. Fails if the previous creation has
-    /// not ended.
+    /// Starts creating a volume, by running the closure `make` on a blocking thread. Fails if the
+    /// previous creation has not ended.
     pub(super) fn start(
         &mut self,
         operation: Uuid16,
@@ -68,7 +72,8 @@ impl VolumeCreator {
         Ok(())
     }
 
-    /// Waits until the creation ends or times out, and returns its operation and result exactly once. Cancel-safe.
+    /// Waits until the creation ends or times out, and returns its operation and result exactly
+    /// once. Cancel-safe.
     pub(super) async fn finished(&mut self) -> (Uuid16, Result<(), CreationError>) {
         let (Some(task), Some((operation, deadline))) = (&mut self.task, self.waiting) else {
             return pending().await;

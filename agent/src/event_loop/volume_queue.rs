@@ -1,7 +1,9 @@
-//! Removes destroyed volumes outside the event loop, and postpones the actions that depend on a removal.
+//! Removes destroyed volumes outside the event loop, and postpones the actions that depend on a
+//! removal.
 //!
-//! A removal renames a directory, and any task can make all renames between directories wait for hours. The event loop
-//! must keep running meanwhile, because only the event loop can kill that task.
+//! A removal renames a directory, and any task can make all renames between directories wait for
+//! hours. The event loop must keep running meanwhile, because only the event loop can kill that
+//! task.
 
 use std::collections::BTreeSet;
 use std::future::pending;
@@ -18,9 +20,9 @@ use tokio::time::{Instant, timeout_at};
 use super::Action;
 use super::volume_creator::CreationError;
 
-/// Maximum time that actions wait for one batch of removals. It is long enough for the syncs of a slow disk. Without a
-/// limit, a task could block a removal forever: a CREATE would wait for the removal, and the request to kill the task
-/// would wait behind the CREATE.
+/// Maximum time that actions wait for one batch of removals. It is long enough for the syncs of a
+/// slow disk. Without a limit, a task could block a removal forever: a CREATE would wait for the
+/// removal, and the request to kill the task would wait behind the CREATE.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The agent's volumes, with the removals that have not finished.
@@ -49,8 +51,9 @@ struct Batch {
 }
 
 impl Batch {
-    /// Returns whether this batch removes a volume of the same role as one of `volumes`. Such volumes share a parent
-    /// directory, which a blocked rename keeps locked, and may even have the same path.
+    /// Returns whether this batch removes a volume of the same role as one of `volumes`. Such
+    /// volumes share a parent directory, which a blocked rename keeps locked, and may even have the
+    /// same path.
     fn conflicts_with(&self, volumes: &Resources) -> bool {
         volumes.iter().filter_map(Resource::reservation_role).any(|role| self.roles.contains(role))
     }
@@ -59,8 +62,9 @@ impl Batch {
         let Action::Effect(effect) = action else { return false };
         match &**effect {
             Effect::MakeVolumes { volumes, .. } => self.conflicts_with(volumes),
-            // The status update of a DESTROY must wait for the removal: once the update is acknowledged, a restarted
-            // agent no longer repeats the removal. The updates of other operations wait too, to stay in order.
+            // The status update of a DESTROY must wait for the removal: once the update is
+            // acknowledged, a restarted agent no longer repeats the removal. The updates of other
+            // operations wait too, to stay in order.
             Effect::Send { message, .. } => {
                 !self.destroyed.is_empty() && matches!(message.message, Some(OperationUpdate(_)))
             }
@@ -84,7 +88,8 @@ impl VolumeQueue {
         Arc::clone(&self.volumes)
     }
 
-    /// Returns the [`Volumes`] with which to create `volumes`. Fails if a removal in the same role has not finished.
+    /// Returns the [`Volumes`] with which to create `volumes`. Fails if a removal in the same role
+    /// has not finished.
     pub(super) fn allow_creation(
         &self,
         volumes: &Resources,
@@ -131,7 +136,8 @@ impl VolumeQueue {
         None
     }
 
-    /// Waits until the running batch finishes or times out, and returns the actions that no longer wait. Cancel-safe.
+    /// Waits until the running batch finishes or times out, and returns the actions that no longer
+    /// wait. Cancel-safe.
     pub(super) async fn wait_for_released_actions(&mut self) -> Vec<Action> {
         let Some(job) = &mut self.running else { return pending().await };
         let finished = match job.deadline {

@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 #[derive(Clone, Debug)]
 pub(crate) struct WaitingMemory(Arc<Mutex<FrameworkBudget>>);
 
-/// A queued outgoing message. Its size counts against its framework's memory limit until the connection takes the
-/// message from the queue.
+/// A queued outgoing message. Its size counts against its framework's memory limit until the
+/// connection takes the message from the queue.
 #[derive(Debug)]
 pub(crate) struct QueuedMessage<T> {
     message: T,

@@ -1,4 +1,5 @@
-//! Writes the core's records to the checkpoint store, and keeps the agent working while the store waits for disk space.
+//! Writes the core's records to the checkpoint store, and keeps the agent working while the store
+//! waits for disk space.
 
 use mezzo_agent_core::{Change, Input};
 use mezzo_proto::internal::v1::{MasterToAgent, master_to_agent};
@@ -13,7 +14,8 @@ use crate::event_loop::full_disk::{FullDisk, Verdict};
 use crate::event_loop::volume_creator::CreationError;
 use crate::event_loop::{Agent, EventLoop, LoopError};
 
-/// The position up to which checkpoint writes are on disk, or the write error. The store's sync thread reports it.
+/// The position up to which checkpoint writes are on disk, or the write error. The store's sync
+/// thread reports it.
 #[derive(Debug, Default)]
 pub(super) struct SyncProgress {
     position: Position,
@@ -41,7 +43,8 @@ impl EventLoop {
                     &record.executor_id.as_str().into(),
                     &record.container_id.as_str().into(),
                 );
-                // Ignore the error for ids that are not valid file names; the launch fails later and reports it.
+                // Ignore the error for ids that are not valid file names; the launch fails later
+                // and reports it.
                 if let Ok(paths) = paths {
                     record.sandbox = paths.sandbox.to_string_lossy().into_owned();
                     record.cgroup = paths.cgroup;
@@ -75,7 +78,8 @@ impl EventLoop {
         Ok(())
     }
 
-    /// Returns the callback with which the store reports the write of the batch that ends at `position`.
+    /// Returns the callback with which the store reports the write of the batch that ends at
+    /// `position`.
     fn write_callback(&self, position: Position) -> impl FnOnce(Result<(), WriteError>) + use<> {
         let sync_progress = self.sync_progress.clone();
         move |outcome| {
@@ -104,8 +108,9 @@ impl EventLoop {
         Ok(())
     }
 
-    /// Queues an empty write if the store was opened read-only on a full disk. The store asks for a restart by failing
-    /// its queued writes, so an agent that has nothing else to write would miss that request.
+    /// Queues an empty write if the store was opened read-only on a full disk. The store asks for a
+    /// restart by failing its queued writes, so an agent that has nothing else to write would miss
+    /// that request.
     pub(super) fn watch_full_store(&self) -> Result<(), LoopError> {
         if self.agent.records.store().is_full() {
             let done = self.write_callback(Position::NONE);
@@ -139,8 +144,9 @@ impl EventLoop {
         }
     }
 
-    /// Tells the core whether disk space is short, if `message` launches a task or applies an operation. Only those
-    /// messages need the information, so the agent does not have to poll the disk.
+    /// Tells the core whether disk space is short, if `message` launches a task or applies an
+    /// operation. Only those messages need the information, so the agent does not have to poll the
+    /// disk.
     pub(super) fn check_disk_space(&mut self, message: &MasterToAgent) {
         use master_to_agent::Message::{ApplyOperation, RunTask, RunTaskGroup};
         if !matches!(message.message, Some(RunTask(_) | RunTaskGroup(_) | ApplyOperation(_))) {
@@ -157,8 +163,8 @@ impl EventLoop {
 }
 
 impl Agent {
-    /// Assigns the requested GPUs to the container. A failure is only logged here; the container's launch fails later
-    /// and reports the error.
+    /// Assigns the requested GPUs to the container. A failure is only logged here; the container's
+    /// launch fails later and reports the error.
     fn assign_gpus(&self, record: &mut ContainerRecord) {
         let Ok(resources) = Resources::from_proto(&record.resources) else { return };
         let id = ContainerId::from(record.container_id.as_str());

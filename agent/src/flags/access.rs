@@ -15,7 +15,8 @@ use crate::api::{endpoint, is_under};
 
 /// File in the work directory that holds the generated key for executor tokens.
 pub(crate) const EXECUTOR_KEY: &str = "executor-key";
-/// Length in bytes of the generated key that signs executor tokens. It equals the digest size of HMAC-SHA256.
+/// Length in bytes of the generated key that signs executor tokens. It equals the digest size of
+/// HMAC-SHA256.
 const KEY_BYTES: usize = 32;
 
 /// Invalid or inconsistent access flags.
@@ -36,10 +37,11 @@ pub enum AccessError {
 /// Access control flags of `mezzo agent`.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct AccessFlags {
-    /// File with the principals and secrets of API callers, in the format of the master's --credentials.
+    /// File with the principals and secrets of API callers, in the format of the master's
+    /// --credentials.
     ///
-    /// Client certificates signed by --tls-ca are accepted as well. With either flag, all callers must authenticate
-    /// unless an `--authenticate-http-*` flag says otherwise.
+    /// Client certificates signed by --tls-ca are accepted as well. With either flag, all callers
+    /// must authenticate unless an `--authenticate-http-*` flag says otherwise.
     #[arg(long, alias = "http_credentials", env = "MEZZO_HTTP_CREDENTIALS", value_name = "FILE")]
     #[arg(help_heading = "Security")]
     pub http_credentials: Option<PathBuf>,
@@ -49,25 +51,27 @@ pub struct AccessFlags {
     #[arg(help_heading = "Security")]
     pub jwt_keys: Option<PathBuf>,
 
-    /// Access control lists, in the format of the master's --acls. Without them, every caller that can use the API
-    /// may read everything.
+    /// Access control lists, in the format of the master's --acls. Without them, every caller that
+    /// can use the API may read everything.
     #[arg(long, env = "MEZZO_ACLS", value_name = "JSON", value_parser = acls_flag)]
     #[arg(help_heading = "Security")]
     pub acls: Option<AclsFlag>,
 
-    /// Also accept unencrypted connections, for use while a cluster migrates to TLS. Callers then need not
-    /// authenticate, unless --http-credentials or --jwt-keys is set.
+    /// Also accept unencrypted connections, for use while a cluster migrates to TLS. Callers then
+    /// need not authenticate, unless --http-credentials or --jwt-keys is set.
     #[arg(long, env = "MEZZO_ALLOW_PLAINTEXT")]
     #[arg(help_heading = "Security")]
     pub allow_plaintext: bool,
 
-    /// Accept Mesos' native executor driver (the v0 protocol) although TLS or authentication is required. That driver
-    /// does not authenticate the agent, so any process that reaches its port can control its executor.
+    /// Accept Mesos' native executor driver (the v0 protocol) although TLS or authentication is
+    /// required. That driver does not authenticate the agent, so any process that reaches its port
+    /// can control its executor.
     #[arg(long, env = "MEZZO_ALLOW_V0")]
     #[arg(help_heading = "Security")]
     pub allow_v0: bool,
 
-    /// Require authentication for read-only endpoints [default: true if authentication is configured]
+    /// Require authentication for read-only endpoints [default: true if authentication is
+    /// configured]
     #[arg(long, alias = "authenticate_http_readonly", env = "MEZZO_AUTHENTICATE_HTTP_READONLY", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     #[arg(help_heading = "Security")]
     pub authenticate_http_readonly: Option<bool>,
@@ -77,12 +81,14 @@ pub struct AccessFlags {
     #[arg(help_heading = "Security")]
     pub authenticate_http_readwrite: Option<bool>,
 
-    /// Require executors to present the token they were started with [default: true if authentication is configured]
+    /// Require executors to present the token they were started with [default: true if
+    /// authentication is configured]
     #[arg(long, alias = "authenticate_http_executors", env = "MEZZO_AUTHENTICATE_HTTP_EXECUTORS", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     #[arg(help_heading = "Security")]
     pub authenticate_http_executors: Option<bool>,
 
-    /// File with the key that signs executor tokens [default: a key generated in the work directory]
+    /// File with the key that signs executor tokens [default: a key generated in the work
+    /// directory]
     #[arg(long, alias = "jwt_secret_key", env = "MEZZO_JWT_SECRET_KEY", value_name = "FILE")]
     #[arg(help_heading = "Security")]
     pub jwt_secret_key: Option<PathBuf>,
@@ -99,8 +105,8 @@ pub(crate) struct Access {
 }
 
 impl AccessFlags {
-    /// Returns whether the read-only endpoints, the operator API and the executor API all require authentication.
-    /// `identity_flags` holds the agent's own TLS and credential flags.
+    /// Returns whether the read-only endpoints, the operator API and the executor API all require
+    /// authentication. `identity_flags` holds the agent's own TLS and credential flags.
     pub(crate) fn authenticates_all_apis(&self, identity_flags: &IdentityFlags) -> bool {
         let can_identify = self.has_credential_source() || identity_flags.tls_ca.is_some();
         let is_required =
@@ -111,9 +117,10 @@ impl AccessFlags {
             && is_required(self.authenticate_http_executors)
     }
 
-    /// Returns whether authentication is required by default. `can_identify` is true if any way to identify
-    /// callers is configured, including client certificates. With `--allow-plaintext`, certificates alone do not
-    /// make authentication required, because some callers have no certificate yet.
+    /// Returns whether authentication is required by default. `can_identify` is true if any way to
+    /// identify callers is configured, including client certificates. With `--allow-plaintext`,
+    /// certificates alone do not make authentication required, because some callers have no
+    /// certificate yet.
     fn requires_authentication(&self, can_identify: bool) -> bool {
         self.has_credential_source() || can_identify && !self.allow_plaintext
     }
@@ -134,7 +141,8 @@ impl AccessFlags {
     ) -> Result<Access, AccessError> {
         let plaintext = match self.allow_plaintext {
             true => Plaintext::Allowed,
-            // Third-party executors do not use TLS, so accept plaintext connections from this machine.
+            // Third-party executors do not use TLS, so accept plaintext connections from this
+            // machine.
             false => Plaintext::LocalOnly,
         };
         let acceptor = Acceptor::for_daemon(identity, plaintext)?;
@@ -151,7 +159,8 @@ impl AccessFlags {
         let readwrite = self.authenticate_http_readwrite.unwrap_or(required_by_default);
         let realm_of =
             move |path: &str| realm(path, can_identify && readonly, can_identify && readwrite);
-        // The ACLs need the principal of a relayed call, even if the agent has no credentials of its own.
+        // The ACLs need the principal of a relayed call, even if the agent has no credentials of
+        // its own.
         let authenticator = (can_identify || self.acls.is_some())
             .then(|| Authenticator::new(verifiers, None, realm_of));
         Ok(Access { authenticator, acceptor, tokens, agent_key })
@@ -191,13 +200,14 @@ impl AccessFlags {
     }
 }
 
-/// Returns the key for the tokens of executors in their own network namespace, which always need a token. The key is
-/// in the runtime directory, because no executor survives a reboot.
+/// Returns the key for the tokens of executors in their own network namespace, which always need a
+/// token. The key is in the runtime directory, because no executor survives a reboot.
 pub(crate) fn namespace_key(runtime_dir: &Path) -> Result<NamespaceKey, AccessError> {
     Ok(NamespaceKey(AccessFlags::default().executor_key(runtime_dir)?.into()))
 }
 
-/// Generates a key and stores it atomically and durably, before any executor gets a token signed with it.
+/// Generates a key and stores it atomically and durably, before any executor gets a token signed
+/// with it.
 fn generate_key(path: &Path) -> io::Result<Vec<u8>> {
     let mut key = vec![0; KEY_BYTES];
     File::open("/dev/urandom")?.read_exact(&mut key)?;
@@ -207,8 +217,8 @@ fn generate_key(path: &Path) -> io::Result<Vec<u8>> {
     Ok(key)
 }
 
-/// Returns the Mesos authentication realm of a URL path. Paths of the executor API get `Realm::CheckedByHandler`,
-/// because their handlers check the executor's token themselves.
+/// Returns the Mesos authentication realm of a URL path. Paths of the executor API get
+/// `Realm::CheckedByHandler`, because their handlers check the executor's token themselves.
 fn realm(path: &str, readonly: bool, readwrite: bool) -> Realm {
     if path == HEALTH_CHECK {
         return Realm::Open;

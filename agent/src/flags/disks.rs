@@ -13,8 +13,8 @@ use super::parsers::duration_at_least;
 pub struct DiskFlags {
     /// Limit each task and each persistent volume to its `disk`.
     ///
-    /// With project quotas on ext4 or XFS, writes beyond the limit fail. Elsewhere the agent measures the usage, and ends
-    /// a task that exceeds its limit.
+    /// With project quotas on ext4 or XFS, writes beyond the limit fail. Elsewhere the agent
+    /// measures the usage, and ends a task that exceeds its limit.
     #[arg(long, alias = "enforce_container_disk_quota", env = "MEZZO_ENFORCE_CONTAINER_DISK_QUOTA", num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     #[arg(help_heading = "Isolation")]
     pub enforce_container_disk_quota: bool,
@@ -24,11 +24,11 @@ pub struct DiskFlags {
     #[arg(value_name = "TIME", help_heading = "Isolation")]
     pub container_disk_watch_interval: Duration,
 
-    /// Space to keep free on the work directory's disk, such as 10GB; 0 for no reserve. `auto` is 1GB, but at most a
-    /// fifth of the disk.
+    /// Space to keep free on the work directory's disk, such as 10GB; 0 for no reserve. `auto` is
+    /// 1GB, but at most a fifth of the disk.
     ///
-    /// If less is free, the agent removes unused images, cached files and old sandboxes, and trims logs. Then it refuses
-    /// new tasks, and stops the tasks that keep growing beyond their `disk`.
+    /// If less is free, the agent removes unused images, cached files and old sandboxes, and trims
+    /// logs. Then it refuses new tasks, and stops the tasks that keep growing beyond their `disk`.
     #[arg(long, env = "MEZZO_DISK_RESERVE", default_value = "auto", value_name = "SIZE|auto", value_parser = parse_reserve)]
     #[arg(help_heading = "Isolation")]
     pub disk_reserve: Reserve,

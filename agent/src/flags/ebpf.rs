@@ -8,22 +8,26 @@ use mezzo_agent_containerizer::accounts::AccountsOptions;
 /// The part of [`Flags`](super::Flags) that concerns eBPF.
 #[derive(Clone, Debug, clap::Args)]
 pub struct EbpfFlags {
-    /// Use eBPF for task accounting and for port and device control; `auto` enables it if the machine supports it.
+    /// Use eBPF for task accounting and for port and device control; `auto` enables it if the
+    /// machine supports it.
     #[arg(id = "ebpf", long = "ebpf", env = "MEZZO_EBPF", default_value = "auto", value_name = "auto|off", value_parser = ebpf, action = clap::ArgAction::Set)]
     #[arg(help_heading = "eBPF")]
     pub enabled: bool,
 
-    /// Maximum number of containers that eBPF tracks; further launches fail. Unused capacity takes no memory.
+    /// Maximum number of containers that eBPF tracks; further launches fail. Unused capacity takes
+    /// no memory.
     #[arg(long, env = "MEZZO_EBPF_CAPACITY", default_value_t = CAPACITY, value_parser = clap::value_parser!(u32).range(1..=1 << 20))]
     #[arg(help_heading = "eBPF")]
     pub ebpf_capacity: u32,
 
-    /// Mount point of the BPF file system, which keeps programs and maps across agent restarts; mounted if necessary.
+    /// Mount point of the BPF file system, which keeps programs and maps across agent restarts;
+    /// mounted if necessary.
     #[arg(long, env = "MEZZO_BPFFS", default_value = "/sys/fs/bpf")]
     #[arg(help_heading = "eBPF")]
     pub bpffs: PathBuf,
 
-    /// Record histograms of the time that tasks wait for a CPU. Costs about 100 ns per context switch.
+    /// Record histograms of the time that tasks wait for a CPU. Costs about 100 ns per context
+    /// switch.
     #[arg(long, env = "MEZZO_RUN_QUEUE_HISTOGRAM", num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     #[arg(help_heading = "eBPF")]
     pub run_queue_histogram: bool,

@@ -9,8 +9,8 @@ use mezzo_types::{format_duration, parse_duration};
 
 use super::parsers::{Variables, duration_at_most, environment_variables};
 
-/// Maximum of `--executor-reregistration-timeout`, the same as in Mesos. A longer timeout would delay the final status
-/// of tasks whose executors are gone.
+/// Maximum of `--executor-reregistration-timeout`, the same as in Mesos. A longer timeout would
+/// delay the final status of tasks whose executors are gone.
 const REREGISTRATION_MAX: Duration = Duration::from_secs(15);
 
 /// The part of [`Flags`](super::Flags) that concerns executors.
@@ -26,17 +26,20 @@ pub struct ExecutorFlags {
     #[arg(value_name = "TIME", help_heading = "Executors")]
     pub executor_reregistration_timeout: Duration,
 
-    /// Time allowed for an executor to exit after a shutdown request, unless its framework sets a grace period.
+    /// Time allowed for an executor to exit after a shutdown request, unless its framework sets a
+    /// grace period.
     #[arg(long, alias = "executor_shutdown_grace_period", env = "MEZZO_EXECUTOR_SHUTDOWN_GRACE_PERIOD", default_value = "5secs", value_parser = parse_duration)]
     #[arg(value_name = "TIME", help_heading = "Executors")]
     pub executor_shutdown_grace_period: Duration,
 
-    /// Time that executors should wait for a disconnected agent before they exit; passed in their environment.
+    /// Time that executors should wait for a disconnected agent before they exit; passed in their
+    /// environment.
     #[arg(long, alias = "recovery_timeout", env = "MEZZO_RECOVERY_TIMEOUT", default_value = "15mins", value_parser = parse_duration)]
     #[arg(value_name = "TIME", help_heading = "Executors")]
     pub recovery_timeout: Duration,
 
-    /// Environment variables for every executor: a JSON object of strings, or the path of a file with that object.
+    /// Environment variables for every executor: a JSON object of strings, or the path of a file
+    /// with that object.
     #[arg(long, alias = "executor_environment_variables", env = "MEZZO_EXECUTOR_ENVIRONMENT_VARIABLES", value_name = "JSON|PATH", value_parser = environment_variables)]
     #[arg(help_heading = "Executors")]
     pub executor_environment_variables: Option<Variables>,

@@ -14,8 +14,8 @@ use super::parsers::{duration_at_least, parse_fraction};
 /// The part of [`Flags`](super::Flags) that concerns images and volumes.
 #[derive(Clone, Debug, clap::Args)]
 pub struct ImageFlags {
-    /// Registry for images whose name has no registry: a URL, or the absolute path of a directory with archives from
-    /// `docker save` [default: Docker Hub]
+    /// Registry for images whose name has no registry: a URL, or the absolute path of a directory
+    /// with archives from `docker save` [default: Docker Hub]
     #[arg(
         long,
         alias = "docker_registry",
@@ -25,12 +25,14 @@ pub struct ImageFlags {
     #[arg(help_heading = "Images and volumes")]
     pub docker_registry: Option<String>,
 
-    /// Docker configuration file with credentials for registries. Every task can use the images that they give access to.
+    /// Docker configuration file with credentials for registries. Every task can use the images
+    /// that they give access to.
     #[arg(long, alias = "docker_config", env = "MEZZO_DOCKER_CONFIG", value_name = "FILE", value_parser = file_path)]
     #[arg(help_heading = "Images and volumes")]
     pub docker_config: Option<PathBuf>,
 
-    /// Directory with mirrors and certificates of registries: a file REGISTRY/hosts.toml for each, as in containerd.
+    /// Directory with mirrors and certificates of registries: a file REGISTRY/hosts.toml for each,
+    /// as in containerd.
     #[arg(
         long,
         env = "MEZZO_REGISTRY_HOSTS_DIR",
@@ -40,12 +42,14 @@ pub struct ImageFlags {
     #[arg(help_heading = "Images and volumes")]
     pub registry_hosts_dir: PathBuf,
 
-    /// Comma-separated directories in which tasks may name images with oci:, oci-archive: or docker-archive:.
+    /// Comma-separated directories in which tasks may name images with oci:, oci-archive: or
+    /// docker-archive:.
     #[arg(long, env = "MEZZO_IMAGE_LOCAL_DIRS", value_name = "DIRECTORY,…", value_delimiter = ',')]
     #[arg(help_heading = "Images and volumes")]
     pub image_local_dirs: Vec<PathBuf>,
 
-    /// Source of images of type APPC: the beginning of an HTTP or HTTPS URL, or the absolute path of a directory.
+    /// Source of images of type APPC: the beginning of an HTTP or HTTPS URL, or the absolute path
+    /// of a directory.
     #[arg(
         long,
         alias = "appc_simple_discovery_uri_prefix",
@@ -55,15 +59,17 @@ pub struct ImageFlags {
     #[arg(help_heading = "Images and volumes")]
     pub appc_simple_discovery_uri_prefix: String,
 
-    /// Fraction of the work directory's disk, from 0 to 1, to keep free by removing unused images and cached files.
+    /// Fraction of the work directory's disk, from 0 to 1, to keep free by removing unused images
+    /// and cached files.
     ///
-    /// Once less is free, the agent frees one and a half times this fraction. Recently used images stay until
-    /// --disk-reserve is at risk.
+    /// Once less is free, the agent frees one and a half times this fraction. Recently used images
+    /// stay until --disk-reserve is at risk.
     #[arg(long, env = "MEZZO_IMAGE_DISK_HEADROOM", default_value_t = 0.2, value_parser = parse_fraction)]
     #[arg(help_heading = "Images and volumes")]
     pub image_disk_headroom: f64,
 
-    /// Time after their last use at which images and cached files are removed, even if the disk has room.
+    /// Time after their last use at which images and cached files are removed, even if the disk has
+    /// room.
     #[arg(long, env = "MEZZO_IMAGE_MAX_AGE", default_value = "30days", value_parser = duration_at_least(DISK_WATCH_MIN))]
     #[arg(value_name = "TIME", help_heading = "Images and volumes")]
     pub image_max_age: Duration,
@@ -73,15 +79,17 @@ pub struct ImageFlags {
     #[arg(help_heading = "Images and volumes")]
     pub excluded_images: Vec<String>,
 
-    /// Comma-separated paths of this machine that tasks may mount as volumes; PATH:ro allows only reading.
+    /// Comma-separated paths of this machine that tasks may mount as volumes; PATH:ro allows only
+    /// reading.
     ///
-    /// With PATH:idmap, the files in PATH have the same owners inside the container as on this machine. Root in the
-    /// container can then access these files as this machine's root can.
+    /// With PATH:idmap, the files in PATH have the same owners inside the container as on this
+    /// machine. Root in the container can then access these files as this machine's root can.
     #[arg(long, env = "MEZZO_ALLOWED_HOST_PATHS", value_name = "PATH[:ro][:idmap],…")]
     #[arg(help_heading = "Images and volumes")]
     pub allowed_host_paths: Option<AllowedHostPaths>,
 
-    /// YAML file with the Docker volume plugins and options that each role may use [default: no external volumes]
+    /// YAML file with the Docker volume plugins and options that each role may use [default: no
+    /// external volumes]
     #[arg(long, env = "MEZZO_VOLUME_DRIVERS", value_name = "FILE", value_parser = drivers_file)]
     #[arg(help_heading = "Images and volumes")]
     pub volume_drivers: Option<DriversFile>,
@@ -113,7 +121,8 @@ impl ImageFlags {
         self.volume_drivers.as_ref().map(|file| file.drivers.clone()).unwrap_or_default()
     }
 
-    /// Returns the paths to hide from tasks: the volumes of all roles, and the options, which may contain passwords.
+    /// Returns the paths to hide from tasks: the volumes of all roles, and the options, which may
+    /// contain passwords.
     pub(crate) fn driver_paths(&self) -> Vec<PathBuf> {
         let Some(file) = &self.volume_drivers else { return Vec::new() };
         file.drivers.mount_directories().chain([file.path.clone()]).collect()
@@ -162,7 +171,8 @@ impl ImageFlags {
     }
 }
 
-/// Parses the path of a credentials file. Accepts a `file://` prefix, as Mesos does, but rejects inline JSON.
+/// Parses the path of a credentials file. Accepts a `file://` prefix, as Mesos does, but rejects
+/// inline JSON.
 fn file_path(text: &str) -> Result<PathBuf, String> {
     if text.trim_start().starts_with('{') {
         return Err(

@@ -24,8 +24,8 @@ pub struct IsolationFlags {
     #[arg(help_heading = "Isolation")]
     pub cgroups_root: String,
 
-    /// Limit each task to the CPU time that it requested, even on an idle machine. A task's own CPU limit takes
-    /// precedence; `mezzo run` without --cpus sets that limit to unlimited.
+    /// Limit each task to the CPU time that it requested, even on an idle machine. A task's own CPU
+    /// limit takes precedence; `mezzo run` without --cpus sets that limit to unlimited.
     #[arg(long, alias = "cgroups_enable_cfs", env = "MEZZO_CGROUPS_ENABLE_CFS", num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     #[arg(help_heading = "Isolation")]
     pub cgroups_enable_cfs: bool,
@@ -37,7 +37,8 @@ pub struct IsolationFlags {
 
     /// Policy for tasks that bind a port outside their resources.
     ///
-    /// `enforce` fails the bind with EPERM, `observe` only counts and logs it, and `off` ignores it.
+    /// `enforce` fails the bind with EPERM, `observe` only counts and logs it, and `off` ignores
+    /// it.
     #[arg(long, env = "MEZZO_PORTS_POLICY", default_value = "observe", value_name = "enforce|observe|off", value_parser = ports_policy)]
     #[arg(help_heading = "Isolation")]
     pub ports_policy: PortPolicy,
@@ -49,8 +50,9 @@ pub struct IsolationFlags {
 
     /// Additional devices that every task may use.
     ///
-    /// A comma-separated list of PATH or PATH:ACCESS, where ACCESS combines r, w and m; or JSON as in Mesos. null,
-    /// zero, full, random, urandom, tty, ptmx and pseudo-terminals are always allowed.
+    /// A comma-separated list of PATH or PATH:ACCESS, where ACCESS combines r, w and m; or JSON as
+    /// in Mesos. null, zero, full, random, urandom, tty, ptmx and pseudo-terminals are always
+    /// allowed.
     #[arg(
         long,
         alias = "allowed_devices",
@@ -62,8 +64,8 @@ pub struct IsolationFlags {
 
     /// Capability bounding set of tasks [default: Docker's, without NET_RAW]
     ///
-    /// Limits tasks that run as root, and setuid programs. A comma-separated list of names such as NET_ADMIN, or ALL,
-    /// or JSON as in Mesos. Requires `confinement` in --isolation.
+    /// Limits tasks that run as root, and setuid programs. A comma-separated list of names such as
+    /// NET_ADMIN, or ALL, or JSON as in Mesos. Requires `confinement` in --isolation.
     #[arg(long, alias = "bounding_capabilities", env = "MEZZO_BOUNDING_CAPABILITIES", default_value = DEFAULT_CAPABILITIES, hide_default_value = true, value_name = "NAME,…", value_parser = parse_capabilities)]
     #[arg(help_heading = "Isolation")]
     pub bounding_capabilities: u64,
@@ -75,7 +77,8 @@ pub struct IsolationFlags {
     #[arg(help_heading = "Isolation")]
     pub allow_privilege_escalation: bool,
 
-    /// Directory of seccomp profiles, in Docker's format, that tasks can select. Requires `seccomp` in --isolation.
+    /// Directory of seccomp profiles, in Docker's format, that tasks can select. Requires `seccomp`
+    /// in --isolation.
     #[arg(
         long,
         alias = "seccomp_config_dir",
@@ -85,8 +88,8 @@ pub struct IsolationFlags {
     #[arg(help_heading = "Isolation")]
     pub seccomp_config_dir: Option<PathBuf>,
 
-    /// Seccomp profile for tasks that do not select a profile: a file name in --seccomp-config-dir [default: a built-in
-    /// profile that denies rarely needed system calls]
+    /// Seccomp profile for tasks that do not select a profile: a file name in --seccomp-config-dir
+    /// [default: a built-in profile that denies rarely needed system calls]
     #[arg(
         long,
         alias = "seccomp_profile_name",

@@ -7,7 +7,8 @@ use mezzo_types::format_duration;
 
 use super::parsers::duration_at_most;
 
-/// Longest `--eviction-grace`. A launch waits for evictions, and an executor has only a minute to register.
+/// Longest `--eviction-grace`. A launch waits for evictions, and an executor has only a minute to
+/// register.
 const EVICTION_GRACE_MAX: Duration = Duration::from_secs(30);
 
 /// The value of `--lend`.
@@ -15,7 +16,8 @@ const EVICTION_GRACE_MAX: Duration = Duration::from_secs(30);
 pub enum LendMode {
     /// Lend nothing.
     Off,
-    /// Lend the CPUs and memory that no regular task has requested, such as idle reservations and guarantees.
+    /// Lend the CPUs and memory that no regular task has requested, such as idle reservations and
+    /// guarantees.
     Unallocated,
     /// Also lend the CPU time that regular tasks have requested but do not use. Needs eBPF.
     Unused,
@@ -24,7 +26,8 @@ pub enum LendMode {
 /// The part of [`Flags`](super::Flags) that lends idle resources.
 #[derive(Clone, Debug, clap::Args)]
 pub struct LendingFlags {
-    /// Resources to lend to revocable tasks. The agent evicts such tasks when regular tasks need the resources.
+    /// Resources to lend to revocable tasks. The agent evicts such tasks when regular tasks need
+    /// the resources.
     #[arg(long, env = "MEZZO_LEND", value_enum, default_value_t = LendMode::Off)]
     #[arg(help_heading = "Lending")]
     pub lend: LendMode,
@@ -34,8 +37,8 @@ pub struct LendingFlags {
     #[arg(value_name = "TIME", help_heading = "Lending")]
     pub eviction_grace: Duration,
 
-    /// Seconds that a regular task may wait for a CPU per second of CPU time. Above that, the agent evicts revocable
-    /// tasks if they are the cause. 0 disables these evictions.
+    /// Seconds that a regular task may wait for a CPU per second of CPU time. Above that, the agent
+    /// evicts revocable tasks if they are the cause. 0 disables these evictions.
     #[arg(long, env = "MEZZO_QOS_MAX_DELAY", default_value = "0.25", value_name = "RATIO", value_parser = parse_ratio)]
     #[arg(help_heading = "Lending")]
     pub qos_max_delay: f64,

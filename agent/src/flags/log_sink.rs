@@ -8,7 +8,8 @@ use crate::log_shipping::SinkAddress;
 /// The part of [`Flags`](super::Flags) that concerns log shipping.
 #[derive(Clone, Debug, clap::Args)]
 pub struct LogSinkFlags {
-    /// Syslog collector for the output of all tasks: `syslog+tls://HOST:PORT`, `syslog+tcp://HOST:PORT` or `unix:///PATH`.
+    /// Syslog collector for the output of all tasks: `syslog+tls://HOST:PORT`,
+    /// `syslog+tcp://HOST:PORT` or `unix:///PATH`.
     #[arg(long, env = "MEZZO_LOG_SINK", value_name = "URL", help_heading = "Sandboxes and logs")]
     pub(crate) log_sink: Option<SinkAddress>,
 

@@ -15,8 +15,8 @@ use super::path_list;
 pub struct MachineFlags {
     /// Resources to offer, for example `cpus:4;mem:8192;ports:[31000-32000]`.
     ///
-    /// Also accepts JSON, or file:///PATH of a file in either format. Omitted cpus, mem, disk and ports are detected,
-    /// as are gpus if `gpus` is in --isolation.
+    /// Also accepts JSON, or file:///PATH of a file in either format. Omitted cpus, mem, disk and
+    /// ports are detected, as are gpus if `gpus` is in --isolation.
     #[arg(long, env = "MEZZO_RESOURCES", value_parser = text_or_file)]
     #[arg(help_heading = "Resources")]
     pub resources: Option<String>,
@@ -26,20 +26,23 @@ pub struct MachineFlags {
     #[arg(help_heading = "Resources")]
     pub default_role: String,
 
-    /// Attributes that frameworks see in offers, for example `rack:a1;ssd:1`, or file:///PATH of a file with them.
+    /// Attributes that frameworks see in offers, for example `rack:a1;ssd:1`, or file:///PATH of a
+    /// file with them.
     #[arg(long, env = "MEZZO_ATTRIBUTES", value_parser = text_or_file)]
     #[arg(help_heading = "Resources")]
     pub attributes: Option<String>,
 
-    /// Fault domain of this machine, for example eu-1/eu-1a, or JSON as in Mesos. The master needs --domain too.
+    /// Fault domain of this machine, for example eu-1/eu-1a, or JSON as in Mesos. The master needs
+    /// --domain too.
     #[arg(long, env = "MEZZO_DOMAIN", value_name = "REGION/ZONE", value_parser = parse_domain)]
     #[arg(help_heading = "Resources")]
     pub domain: Option<v1::DomainInfo>,
 
     /// Changes of flags allowed after the agent has joined the cluster.
     ///
-    /// `equal` allows no change. `additive` allows adding resources, attributes and a domain, and increasing existing
-    /// resources. Detected resources, and the resources and attributes of plugins, may always change.
+    /// `equal` allows no change. `additive` allows adding resources, attributes and a domain, and
+    /// increasing existing resources. Detected resources, and the resources and attributes of
+    /// plugins, may always change.
     #[arg(
         long,
         alias = "reconfiguration_policy",
@@ -64,13 +67,14 @@ pub struct MachineFlags {
     #[arg(help_heading = "Resources")]
     pub gpu_devices: Vec<PathBuf>,
 
-    /// Comma-separated directories with CDI specifications, which list the driver files for tasks with GPUs and an image.
+    /// Comma-separated directories with CDI specifications, which list the driver files for tasks
+    /// with GPUs and an image.
     #[arg(long, env = "MEZZO_CDI_SPEC_DIRS", value_name = "DIR,…", value_delimiter = ',')]
     #[arg(default_value = "/etc/cdi,/var/run/cdi", help_heading = "Resources")]
     pub cdi_spec_dirs: Vec<PathBuf>,
 
-    /// Path of the NVIDIA Management Library, used to detect GPUs if `gpus` is in --isolation [default:
-    /// libnvidia-ml.so.1 in the library search path]
+    /// Path of the NVIDIA Management Library, used to detect GPUs if `gpus` is in --isolation
+    /// [default: libnvidia-ml.so.1 in the library search path]
     #[arg(long, alias = "nvml_library", env = "MEZZO_NVML_LIBRARY", value_name = "PATH")]
     #[arg(help_heading = "Resources")]
     pub nvml_library: Option<PathBuf>,

@@ -11,18 +11,20 @@ use super::path_list;
 /// Network flags of `mezzo agent`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct NetworkFlags {
-    /// IPv4 addresses for the tasks on the bridge, such as 10.88.0.0/20 [default: a private range that this machine does
-    /// not use]
+    /// IPv4 addresses for the tasks on the bridge, such as 10.88.0.0/20 [default: a private range
+    /// that this machine does not use]
     #[arg(long, env = "MEZZO_BRIDGE_SUBNET", value_name = "CIDR", value_parser = subnet_v4)]
     #[arg(help_heading = "Networks")]
     pub bridge_subnet: Option<Ipv4Net>,
 
-    /// IPv6 addresses for the tasks on the bridge, such as fd00:88::/64. Without this flag, the bridge has only IPv4.
+    /// IPv6 addresses for the tasks on the bridge, such as fd00:88::/64. Without this flag, the
+    /// bridge has only IPv4.
     #[arg(long, env = "MEZZO_BRIDGE_SUBNET_V6", value_name = "CIDR", value_parser = subnet_v6)]
     #[arg(help_heading = "Networks")]
     pub bridge_subnet_v6: Option<Ipv6Net>,
 
-    /// Directory with the configuration files of CNI networks. Changes apply to the next task, without a restart.
+    /// Directory with the configuration files of CNI networks. Changes apply to the next task,
+    /// without a restart.
     #[arg(long, alias = "network_cni_config_dir", env = "MEZZO_NETWORK_CNI_CONFIG_DIR")]
     #[arg(value_name = "DIRECTORY", help_heading = "Networks")]
     pub network_cni_config_dir: Option<PathBuf>,
@@ -40,7 +42,8 @@ pub struct NetworkFlags {
 
     /// Keep getting tasks for a network that fails the agent's checks.
     ///
-    /// Use this if the firewall restricts forwarding on purpose, or if only this machine must reach the tasks.
+    /// Use this if the firewall restricts forwarding on purpose, or if only this machine must reach
+    /// the tasks.
     #[arg(long, env = "MEZZO_TOLERATE_BROKEN_NETWORKS", num_args = 0..=1, require_equals = true)]
     #[arg(default_value_t = false, default_missing_value = "true", action = clap::ArgAction::Set)]
     #[arg(help_heading = "Networks")]

@@ -16,13 +16,14 @@ const LOG_BYTES_MIN: u64 = 64 << 10;
 pub struct SandboxFlags {
     /// Maximum time to keep the sandbox of an ended task, for example `1weeks` or `12hrs`.
     ///
-    /// Sandboxes are removed sooner as the disk fills: at an age of gc-delay * max(0, 1 - gc-disk-headroom - disk
-    /// usage).
+    /// Sandboxes are removed sooner as the disk fills: at an age of gc-delay * max(0, 1 -
+    /// gc-disk-headroom - disk usage).
     #[arg(long, alias = "gc_delay", env = "MEZZO_GC_DELAY", default_value = "1weeks", value_parser = parse_duration)]
     #[arg(value_name = "TIME", help_heading = "Sandboxes and logs")]
     pub gc_delay: Duration,
 
-    /// Fraction of the work directory's disk, from 0 to 1, to keep free by removing the sandboxes of ended tasks.
+    /// Fraction of the work directory's disk, from 0 to 1, to keep free by removing the sandboxes
+    /// of ended tasks.
     #[arg(long, alias = "gc_disk_headroom", env = "MEZZO_GC_DISK_HEADROOM", default_value_t = 0.1, value_parser = parse_fraction)]
     #[arg(help_heading = "Sandboxes and logs")]
     pub gc_disk_headroom: f64,

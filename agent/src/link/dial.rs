@@ -1,7 +1,8 @@
 //! TCP connections that do not depend on a free ephemeral port.
 //!
-//! Tasks share the machine's ephemeral ports, so a task that uses them up could cut the agent off from its master. The
-//! agent then connects from a reserved port, which only privileged processes can bind.
+//! Tasks share the machine's ephemeral ports, so a task that uses them up could cut the agent off
+//! from its master. The agent then connects from a reserved port, which only privileged processes
+//! can bind.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -11,7 +12,8 @@ use std::time::Duration;
 use http::Uri;
 use tokio::net::{TcpSocket, TcpStream, lookup_host};
 
-/// Source ports that privileged programs use by convention (`rresvport(3)`). Servers listen on lower ports.
+/// Source ports that privileged programs use by convention (`rresvport(3)`). Servers listen on
+/// lower ports.
 const RESERVED_PORTS: RangeInclusive<u16> = 512..=1023;
 
 /// Connects to the host and port of `master`.

@@ -8,14 +8,17 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// Time by which a heartbeat must be late. An election takes longer, so the long poll is open when it ends.
+/// Time by which a heartbeat must be late. An election takes longer, so the long poll is open when
+/// it ends.
 const GRACE: Duration = Duration::from_millis(500);
-/// Time in which a master normally answers a registration, also when many agents register after an election.
+/// Time in which a master normally answers a registration, also when many agents register after an
+/// election.
 const REGISTRATION_GRACE: Duration = Duration::from_secs(2);
-/// Upper limit for the interval that a master announces. The connection's keepalive notices a longer silence.
+/// Upper limit for the interval that a master announces. The connection's keepalive notices a
+/// longer silence.
 const INTERVAL_MAX: Duration = Duration::from_secs(60);
-/// Interval at which the agent decides whether it still needs the long poll. A busy leader's heartbeats are often late,
-/// and each new poll costs the followers a TLS handshake.
+/// Interval at which the agent decides whether it still needs the long poll. A busy leader's
+/// heartbeats are often late, and each new poll costs the followers a TLS handshake.
 const POLL_DURATION: Duration = Duration::from_secs(20);
 
 /// The time at which the next heartbeat of one link is overdue.
@@ -38,7 +41,8 @@ impl Deadline {
 }
 
 impl Heartbeats {
-    /// Starts the timer for a new link, because the master can also fail before it answers the registration.
+    /// Starts the timer for a new link, because the master can also fail before it answers the
+    /// registration.
     pub(super) fn new() -> Self {
         Self { deadline: watch::Sender::new(Some(Deadline::after(REGISTRATION_GRACE))) }
     }

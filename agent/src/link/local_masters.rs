@@ -1,8 +1,8 @@
 //! Prevents tasks from impersonating a master on the agent's own machine.
 //!
-//! A task could bind a master's port while the master restarts. There are two defenses. If eBPF is available, the
-//! kernel denies the ports of local masters to all tasks. Without certificates, the agent also talks to a local master
-//! only if a trusted user owns its socket.
+//! A task could bind a master's port while the master restarts. There are two defenses. If eBPF is
+//! available, the kernel denies the ports of local masters to all tasks. Without certificates, the
+//! agent also talks to a local master only if a trusted user owns its socket.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -21,18 +21,19 @@ use tower::service_fn;
 
 use crate::link::dial::dial;
 
-/// Maximum time to wait for a master on this machine to accept a connection. The kernel reports the user that owns the
-/// master's socket only after the connection is accepted.
+/// Maximum time to wait for a master on this machine to accept a connection. The kernel reports the
+/// user that owns the master's socket only after the connection is accepted.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Keeps tasks from impersonating a master that runs on this machine. It forbids tasks to bind the ports of such
-/// masters, and checks which user owns a master's socket. Cheap to clone.
+/// Keeps tasks from impersonating a master that runs on this machine. It forbids tasks to bind the
+/// ports of such masters, and checks which user owns a master's socket. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct LocalMasters {
     /// The eBPF handle that denies the masters' ports to tasks.
     accounts: Option<Accounts>,
     trusted: TrustedUsers,
-    /// Master addresses that are already known to resolve to this machine, and so need no further lookup.
+    /// Master addresses that are already known to resolve to this machine, and so need no further
+    /// lookup.
     local_addresses: Arc<Mutex<BTreeSet<String>>>,
 }
 
@@ -75,8 +76,8 @@ impl LocalMasters {
 
     /// Denies tasks the ports of all masters on this machine whose addresses the detector knows.
     pub(crate) async fn protect_all(&self, detector: &Detector) {
-        // Ignore errors from ZooKeeper or the address file here. The search for the leader reports them, and protects each
-        // master that it finds.
+        // Ignore errors from ZooKeeper or the address file here. The search for the leader reports
+        // them, and protects each master that it finds.
         for address in detector.candidates().await.unwrap_or_default() {
             self.protect(&address).await;
         }
@@ -92,16 +93,16 @@ impl LocalMasters {
         let Ok(resolved) = lookup_host(address.as_str()).await else { return };
         let is_local = |address: &SocketAddr| is_local_address(address.ip()).unwrap_or(false);
         let mut local = resolved.filter(is_local).peekable();
-        // Cache the address only if it resolves to this machine. A remote master's host name is resolved again each
-        // time, because the name may later point to this machine.
+        // Cache the address only if it resolves to this machine. A remote master's host name is
+        // resolved again each time, because the name may later point to this machine.
         if local.peek().is_some() {
             self.local_addresses.lock().insert(address.as_str().to_owned());
         }
         local.for_each(|address| accounts.reserve_daemon_port(address.port()));
     }
 
-    /// Connects to a master without TLS. If the master is on this machine, checks that a trusted user owns its socket
-    /// before sending anything.
+    /// Connects to a master without TLS. If the master is on this machine, checks that a trusted
+    /// user owns its socket before sending anything.
     pub(crate) async fn connect(
         &self,
         endpoint: Endpoint,
@@ -112,8 +113,9 @@ impl LocalMasters {
             .map_err(|error| DialError::Connect(error.into()))?;
         self.check_owner(&stream).await?;
         let mut stream = Some(TokioIo::new(stream));
-        // Give tonic a connector that returns the checked connection once and fails afterwards. Otherwise the tonic
-        // channel would reconnect by itself, without checking the owner of the new socket.
+        // Give tonic a connector that returns the checked connection once and fails afterwards.
+        // Otherwise the tonic channel would reconnect by itself, without checking the owner of the
+        // new socket.
         let connector = service_fn(move |_| {
             let stream = stream.take().ok_or(std::io::ErrorKind::NotConnected);
             std::future::ready(stream.map_err(std::io::Error::from))

@@ -1,4 +1,5 @@
-//! Learns that the connected master was replaced. A master that hangs or has lost power never closes its streams.
+//! Learns that the connected master was replaced. A master that hangs or has lost power never
+//! closes its streams.
 
 use std::time::Duration;
 
@@ -11,12 +12,12 @@ use tower::ServiceExt;
 use super::heartbeats::Heartbeats;
 use super::{LocalMasters, Masters, connect, open};
 
-/// Delay between attempts to connect to a master that ZooKeeper announces as the new leader, while that master does not
-/// accept the agent's stream.
+/// Delay between attempts to connect to a master that ZooKeeper announces as the new leader, while
+/// that master does not accept the agent's stream.
 const NEW_LEADER_RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// Waits until another master proves that the `term` of `leader` has ended, and returns the new leader. Never returns if
-/// the leader is too old to name its term.
+/// Waits until another master proves that the `term` of `leader` has ended, and returns the new
+/// leader. Never returns if the leader is too old to name its term.
 pub(super) async fn wait_for_successor(
     masters: &Masters,
     local: &LocalMasters,
@@ -33,8 +34,9 @@ pub(super) async fn wait_for_successor(
     heartbeats.when_overdue(|| masters.detector.wait_for_successor(leader.as_str(), poll)).await
 }
 
-/// Waits until ZooKeeper announces a new leading master and that master accepts a stream, then returns its address. The
-/// announcement may be wrong, so the agent stays with its current master until the new master has accepted.
+/// Waits until ZooKeeper announces a new leading master and that master accepts a stream, then
+/// returns its address. The announcement may be wrong, so the agent stays with its current master
+/// until the new master has accepted.
 pub(super) async fn wait_for_announcement(
     masters: &Masters,
     local: &LocalMasters,

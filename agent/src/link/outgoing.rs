@@ -10,22 +10,24 @@ use tokio::sync::{Notify, mpsc, oneshot};
 
 use crate::event_loop::waiting_memory::{QueuedMessage, WaitingMemory};
 
-/// Maximum number of queued messages to the master; overflow closes the link. The room above [`OUTGOING_PAUSE`] is for
-/// the replies to messages that the agent has already read.
+/// Maximum number of queued messages to the master; overflow closes the link. The room above
+/// [`OUTGOING_PAUSE`] is for the replies to messages that the agent has already read.
 const OUTGOING_MAX: usize = 262_144;
-/// Number of queued messages to the master at which the agent stops reading from the master. Each rejected launch
-/// queues a status update, so without this pause a framework could overflow the queue. The value exceeds the number of
-/// updates that tasks and operations send at once after a reconnect.
+/// Number of queued messages to the master at which the agent stops reading from the master. Each
+/// rejected launch queues a status update, so without this pause a framework could overflow the
+/// queue. The value exceeds the number of updates that tasks and operations send at once after a
+/// reconnect.
 const OUTGOING_PAUSE: usize = 65_536;
-/// Maximum bytes of queued executor messages per framework. Further messages are dropped, as in Mesos.
+/// Maximum bytes of queued executor messages per framework. Further messages are dropped, as in
+/// Mesos.
 const FRAMEWORK_MESSAGE_BYTES_MAX: usize = 32 << 20;
 /// Maximum bytes of queued executor messages for all frameworks together.
 ///
-/// The limit is soft: a framework or principal that uses less than an equal share still gets memory (see
-/// `FrameworkBudget`).
+/// The limit is soft: a framework or principal that uses less than an equal share still gets memory
+/// (see `FrameworkBudget`).
 const MESSAGE_BYTES_WAITING_MAX: usize = 64 << 20;
-/// Bytes added to the size of each queued executor message when it is counted against the memory limits. This way the
-/// limits also bound the number of small messages.
+/// Bytes added to the size of each queued executor message when it is counted against the memory
+/// limits. This way the limits also bound the number of small messages.
 const MESSAGE_OVERHEAD_BYTES: usize = 4 << 10;
 
 /// Creates the queue of one stream to the master. `closed` is dropped together with the handle.
@@ -37,7 +39,8 @@ pub(super) fn queue(closed: oneshot::Sender<()>) -> (LinkHandle, Outgoing, LinkQ
     (LinkHandle { outgoing, memory, _closed: closed }, Outgoing { messages, taken }, link_queue)
 }
 
-/// The event loop's handle for sending messages on one stream to the master. Dropping it closes the stream.
+/// The event loop's handle for sending messages on one stream to the master. Dropping it closes the
+/// stream.
 #[derive(Debug)]
 pub(crate) struct LinkHandle {
     outgoing: mpsc::Sender<QueuedMessage<AgentToMaster>>,
@@ -64,7 +67,8 @@ impl LinkHandle {
                 let framework = FrameworkId::from(executor_message.framework_id.as_str());
                 let principal = principal_of(&framework);
                 let bytes = executor_message.data.len() + MESSAGE_OVERHEAD_BYTES;
-                // Executor messages must not make the agent stop reading from the master, which affects all frameworks.
+                // Executor messages must not make the agent stop reading from the master, which
+                // affects all frameworks.
                 let has_capacity = queue_length(&self.outgoing) < OUTGOING_PAUSE / 2;
                 let held = self.memory.hold(&framework, principal, bytes, message);
                 let Some(message) = held.filter(|_| has_capacity) else {
@@ -79,7 +83,8 @@ impl LinkHandle {
         match self.outgoing.try_send(message) {
             Ok(()) => Ok(()),
             Err(mpsc::error::TrySendError::Full(_)) => Err(LinkCongested),
-            // The stream has closed, so drop the message. The event loop is about to receive `LinkEvent::Down`.
+            // The stream has closed, so drop the message. The event loop is about to receive
+            // `LinkEvent::Down`.
             Err(mpsc::error::TrySendError::Closed(_)) => Ok(()),
         }
     }
@@ -114,7 +119,8 @@ impl Drop for Outgoing {
     }
 }
 
-/// The link's own access to the queue. It tells the link when it may read the master's next message.
+/// The link's own access to the queue. It tells the link when it may read the master's next
+/// message.
 #[derive(Debug)]
 pub(super) struct LinkQueue {
     outgoing: mpsc::WeakSender<QueuedMessage<AgentToMaster>>,
@@ -131,7 +137,8 @@ impl LinkQueue {
         queue.try_send(QueuedMessage::uncounted(AgentToMaster { message })).ok();
     }
 
-    /// Waits until fewer than [`OUTGOING_PAUSE`] messages are queued, or until the queue is closed. Cancel-safe.
+    /// Waits until fewer than [`OUTGOING_PAUSE`] messages are queued, or until the queue is closed.
+    /// Cancel-safe.
     pub(super) async fn wait_for_capacity(&self) {
         let is_busy =
             |queue: mpsc::Sender<_>| !queue.is_closed() && queue_length(&queue) >= OUTGOING_PAUSE;
@@ -149,8 +156,8 @@ mod tests {
 
     use super::*;
 
-    /// Simulates an attack: executors try to overflow the send queue with empty messages, which would close the agent's
-    /// connection to the master.
+    /// Simulates an attack: executors try to overflow the send queue with empty messages, which
+    /// would close the agent's connection to the master.
     #[tokio::test]
     async fn empty_executor_messages_do_not_close_link() {
         let (handle, _outgoing, _) = queue(oneshot::channel().0);
@@ -193,7 +200,8 @@ mod tests {
         assert!(poll!(capacity).is_ready());
     }
 
-    /// Simulates an attack on the agent's memory: executors send large messages faster than the master reads them.
+    /// Simulates an attack on the agent's memory: executors send large messages faster than the
+    /// master reads them.
     #[tokio::test]
     async fn bounds_queued_executor_messages() {
         let (handle, outgoing, _) = queue(oneshot::channel().0);

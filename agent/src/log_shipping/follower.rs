@@ -1,7 +1,7 @@
 //! Follows one output file until all of it is sent.
 //!
-//! A follower measures the file after each write, and independently reads it at the pace of the sink. The lag and the
-//! skipped bytes are therefore known even while the sink is down.
+//! A follower measures the file after each write, and independently reads it at the pace of the
+//! sink. The lag and the skipped bytes are therefore known even while the sink is down.
 
 use std::io;
 use std::pin::pin;
@@ -26,13 +26,15 @@ use super::sender::Chunk;
 use super::stream::{Progress, Stream};
 use super::syslog::Header;
 
-/// Number of files of one top-level role that are read, or measured, at the same time. A task can block such a thread.
+/// Number of files of one top-level role that are read, or measured, at the same time. A task can
+/// block such a thread.
 const TURNS_PER_ROLE: usize = 2;
 /// The same limit for all roles of a principal.
 const TURNS_PER_PRINCIPAL: usize = 16;
 /// Number of files of ended containers that may wait for the sink. Each takes a few KiB of memory.
 const ENDED_STREAMS_MAX: usize = 20_000;
-/// Minimum time between two measurements of a file, in which a busy task's writes add up to one chunk.
+/// Minimum time between two measurements of a file, in which a busy task's writes add up to one
+/// chunk.
 const MEASURE_PAUSE: Duration = Duration::from_millis(50);
 const RETRY_PAUSES: Pauses =
     Pauses { first: Duration::from_secs(1), longest: Duration::from_secs(300) };
@@ -49,7 +51,8 @@ pub(super) struct Followers {
     changes: Changes,
     chunks: mpsc::Sender<Chunk>,
     measuring: Turns,
-    /// Held until the chunk is written. This limits the chunks in memory, and gives roles equal shares of a slow sink.
+    /// Held until the chunk is written. This limits the chunks in memory, and gives roles equal
+    /// shares of a slow sink.
     reading: Turns,
     /// Number of waiting streams of ended containers, by top-level role.
     ended: Mutex<Budget<String>>,
@@ -106,7 +109,8 @@ impl Followers {
     ) {
         let mut writes = None;
         loop {
-            // Get the stage first. In the opposite order, the container's last write could be missed.
+            // Get the stage first. In the opposite order, the container's last write could be
+            // missed.
             let current = *stage.borrow_and_update();
             let has_ended = current == TaskStage::Ended;
             if current != TaskStage::Launching {
@@ -119,7 +123,8 @@ impl Followers {
                 sleep(MEASURE_PAUSE).await;
             }
             tokio::select! {
-                // Both are cancel-safe. The channel closes before the container's end only if the agent stops.
+                // Both are cancel-safe. The channel closes before the container's end only if the
+                // agent stops.
                 Ok(()) = stage.changed() => {}
                 () = next_write(&mut writes) => {}
             }
@@ -170,7 +175,8 @@ impl Followers {
         let (messages, used) = header.encode(start, &output, is_last);
         let mut range = start..start + used;
         if progress.is_complete && range.end <= progress.sent {
-            // The file has shrunk since its last measurement, for example because the sandbox is being removed.
+            // The file has shrunk since its last measurement, for example because the sandbox is
+            // being removed.
             range = progress.end..progress.end;
         }
         let (_done, done) = oneshot::channel();
@@ -180,7 +186,8 @@ impl Followers {
         ))
     }
 
-    /// Waits for the stream's turn, and runs `work` on a blocking thread. Retries until `work` succeeds.
+    /// Waits for the stream's turn, and runs `work` on a blocking thread. Retries until `work`
+    /// succeeds.
     async fn in_turn<T: Send + 'static>(
         self: &Arc<Self>,
         turns: &Turns,

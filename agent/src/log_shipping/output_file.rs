@@ -12,9 +12,11 @@ use crate::api::open_run;
 /// Size of one read. It exceeds the longest message, so a full read always has something to send.
 const READ_BYTES: usize = 64 << 10;
 
-/// Opens the file of a stream. Returns `None` if the file was deleted, or replaced by anything but a file of the sandbox.
+/// Opens the file of a stream. Returns `None` if the file was deleted, or replaced by anything but
+/// a file of the sandbox.
 ///
-/// Callers close the file after each use, because an open file would keep the disk space of a removed sandbox.
+/// Callers close the file after each use, because an open file would keep the disk space of a
+/// removed sandbox.
 pub(super) fn open(record: &LogStreamRecord, locks: &LogLocks) -> io::Result<Option<Log>> {
     let opened = open_run(Path::new(&record.sandbox)).and_then(|sandbox| {
         let file = open_beneath(&sandbox, &record.stream)?;

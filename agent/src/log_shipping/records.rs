@@ -1,4 +1,5 @@
-//! Stores the position of each stream. A lost position only repeats lines, so writes are not synced.
+//! Stores the position of each stream. A lost position only repeats lines, so writes are not
+//! synced.
 
 use mezzo_proto::storage::v1::{ContainerRecord, LogStreamRecord};
 use mezzo_store::{Batch, ReadError, Store};
@@ -53,7 +54,8 @@ impl Records {
     }
 
     fn write(&self, batch: Batch) {
-        // On a full disk, the store queues a limited number of writes. The records of tasks need that queue.
+        // On a full disk, the store queues a limited number of writes. The records of tasks need
+        // that queue.
         if batch.is_empty() || self.0.is_full() {
             return;
         }

@@ -71,7 +71,8 @@ impl Sender {
                 Ok(connection) => {
                     let start = Instant::now();
                     let error = self.serve(connection).await;
-                    // A collector that rejects the client's certificate closes each connection at once.
+                    // A collector that rejects the client's certificate closes each connection at
+                    // once.
                     if start.elapsed() > REPEAT_TIME {
                         backoff.reset();
                     }
@@ -84,7 +85,8 @@ impl Sender {
         }
     }
 
-    /// Uses a connection until it breaks, and then rewinds the streams whose last chunks may be lost.
+    /// Uses a connection until it breaks, and then rewinds the streams whose last chunks may be
+    /// lost.
     async fn serve(&mut self, connection: Connection) -> SinkError {
         tracing::info!(sink = %self.sink.address, "connected to the log sink");
         self.connected.set(1.0);
@@ -93,7 +95,8 @@ impl Sender {
         let mut window = Window::new();
         let error = tokio::select! {
             biased;
-            // A collector sends no data, but only a read notices that an idle connection was closed.
+            // A collector sends no data, but only a read notices that an idle connection was
+            // closed.
             read = io::copy(&mut reader, &mut discarded) => read.err().map_or(SinkError::Closed, SinkError::from),
             Err(error) = self.send(writer, &connection.socket, &mut window) => error.into(),
         };
@@ -144,7 +147,8 @@ fn settle(records: &Records, marks: Vec<Mark>) {
             latest.insert(Arc::as_ptr(&stream), (stream, position));
         }
     }
-    // Store first, because the follower deletes the record as soon as its stream is settled to the end.
+    // Store first, because the follower deletes the record as soon as its stream is settled to the
+    // end.
     let updated = latest
         .values()
         .map(|(stream, position)| LogStreamRecord { position: *position, ..stream.record.clone() });

@@ -21,7 +21,8 @@ use crate::flags::log_sink::LogSinkFlags;
 
 /// Time limit for resolving the name, connecting and the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
-/// Time for which a collector may accept no data. The kernel's default would wait 15 minutes for a dead machine.
+/// Time for which a collector may accept no data. The kernel's default would wait 15 minutes for a
+/// dead machine.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Failure to reach the log sink.

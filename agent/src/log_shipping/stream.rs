@@ -23,7 +23,8 @@ impl Totals {
     }
 }
 
-/// Positions in a stream. They count bytes from the container's first write, regardless of rotation.
+/// Positions in a stream. They count bytes from the container's first write, regardless of
+/// rotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Progress {
     /// End of the output that is not repeated after a broken connection.
@@ -100,7 +101,8 @@ impl Stream {
         });
     }
 
-    /// Marks `range` as sent. Returns false if the stream has been rewound since it was read at `requested`.
+    /// Marks `range` as sent. Returns false if the stream has been rewound since it was read at
+    /// `requested`.
     pub(super) fn advance(&self, requested: u64, range: Range<u64>) -> bool {
         let mut is_next = false;
         self.update(|progress| {

@@ -5,13 +5,15 @@ use mezzo_proto::storage::v1::LogStreamRecord;
 
 /// Maximum length of a message's text. Longer lines are split.
 const LINE_BYTES_MAX: usize = 16 << 10;
-/// Size at which a chunk takes no further message. Headers can be hundreds of times as long as their lines.
+/// Size at which a chunk takes no further message. Headers can be hundreds of times as long as
+/// their lines.
 const CHUNK_BYTES: usize = 128 << 10;
 /// Facility `user` with severity `info`, and the version of the format.
 const PRIORITY_AND_VERSION: &str = "<14>1";
 /// The same for all tasks, so that a task cannot pose as a program such as `sshd`.
 const APP_NAME: &str = "mezzo-task";
-/// Id of the structured data. Mezzo has no enterprise number, and RFC 5612 reserves this number for examples.
+/// Id of the structured data. Mezzo has no enterprise number, and RFC 5612 reserves this number for
+/// examples.
 const DATA_ID: &str = "mezzo@32473";
 
 /// The start of a message, up to its position.
@@ -36,8 +38,9 @@ impl Header {
         Header(text)
     }
 
-    /// Encodes the first lines of `output`, which starts at `position`. Returns the messages, and the number of bytes of
-    /// `output` that they cover. An unfinished line is left for later, unless `is_last` says that no output follows.
+    /// Encodes the first lines of `output`, which starts at `position`. Returns the messages, and
+    /// the number of bytes of `output` that they cover. An unfinished line is left for later,
+    /// unless `is_last` says that no output follows.
     pub(super) fn encode(&self, position: u64, output: &[u8], is_last: bool) -> (Vec<u8>, u64) {
         let mut messages = Vec::new();
         let mut used = 0;
@@ -77,7 +80,8 @@ fn first_line(output: &[u8], is_last: bool) -> Option<(&[u8], Ending)> {
     (is_last && !output.is_empty()).then_some((output, Ending::EndOfOutput))
 }
 
-/// Escapes a parameter's value. Also replaces control characters, with which a name could forge lines in a file.
+/// Escapes a parameter's value. Also replaces control characters, with which a name could forge
+/// lines in a file.
 fn escape(value: &str) -> String {
     let mut escaped = String::new();
     for character in value.chars() {

@@ -1,7 +1,7 @@
 //! The chunks that must be repeated if the connection breaks.
 //!
-//! Syslog has no acknowledgements. A chunk counts as *settled* if it has left the socket's send queue, and the
-//! connection has then lasted for another [`REPEAT_TIME`].
+//! Syslog has no acknowledgements. A chunk counts as *settled* if it has left the socket's send
+//! queue, and the connection has then lasted for another [`REPEAT_TIME`].
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 /// Time that a collector gets to store the data that it has received.
 pub(super) const REPEAT_TIME: Duration = Duration::from_secs(3);
 
-/// The unsettled chunks of one connection, oldest first. The socket's buffer and [`REPEAT_TIME`] limit their number.
+/// The unsettled chunks of one connection, oldest first. The socket's buffer and [`REPEAT_TIME`]
+/// limit their number.
 #[derive(Debug)]
 pub(super) struct Window<T> {
     written_bytes: u64,
@@ -33,7 +34,8 @@ impl<T> Window<T> {
         self.queued.push_back((self.written_bytes, chunk));
     }
 
-    /// Removes the settled chunks. `queued_bytes` may include overhead, such as that of TLS; chunks then settle later.
+    /// Removes the settled chunks. `queued_bytes` may include overhead, such as that of TLS; chunks
+    /// then settle later.
     pub(super) fn take_settled(&mut self, now: Instant, queued_bytes: u64) -> Vec<T> {
         let received_bytes = self.written_bytes.saturating_sub(queued_bytes);
         while let Some((_, chunk)) = self.queued.pop_front_if(|(end, _)| *end <= received_bytes) {

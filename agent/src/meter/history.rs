@@ -1,7 +1,7 @@
 //! The recent usage of containers, so that a chart has a past when it opens.
 //!
-//! Each round measures a limited number of containers, which take turns. The CPU time and the memory of the history
-//! therefore do not grow with the number of tasks.
+//! Each round measures a limited number of containers, which take turns. The CPU time and the
+//! memory of the history therefore do not grow with the number of tasks.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
@@ -59,8 +59,8 @@ impl Meter {
         }
     }
 
-    /// Returns the recorded samples of the `wanted` containers unless `current_only` is set, and a new sample of each
-    /// wanted container that runs. Blocks.
+    /// Returns the recorded samples of the `wanted` containers unless `current_only` is set, and a
+    /// new sample of each wanted container that runs. Blocks.
     pub(crate) fn usage_history(
         &self,
         current_only: bool,
@@ -83,7 +83,8 @@ impl Meter {
 }
 
 impl History {
-    /// Drops the oldest round, and returns the positions of the tasks and executors whose turn it is.
+    /// Drops the oldest round, and returns the positions of the tasks and executors whose turn it
+    /// is.
     fn begin_round(&mut self, workloads: usize) -> Range<usize> {
         self.round += 1;
         self.containers.retain(|_, series| {

@@ -79,8 +79,8 @@ fn family_traffic(flows: &Flows) -> proto::FamilyTraffic {
 
 fn delays(usage: &Usage) -> Vec<proto::DelayBucket> {
     let buckets = &usage.delays.buckets;
-    // Every task that has run has waited for a CPU at least once. So if all buckets are empty, the run queue histogram
-    // is disabled.
+    // Every task that has run has waited for a CPU at least once. So if all buckets are empty, the
+    // run queue histogram is disabled.
     if buckets.iter().all(|count| *count == 0) {
         return Vec::new();
     }
@@ -91,8 +91,9 @@ fn delays(usage: &Usage) -> Vec<proto::DelayBucket> {
     buckets.iter().enumerate().map(bucket).collect()
 }
 
-/// Copies the eBPF counters into the matching fields of Mesos' `ResourceStatistics`. The `rx` fields count traffic into
-/// the container. The percentiles of the TCP round-trip time stay unset, because only the mean is known.
+/// Copies the eBPF counters into the matching fields of Mesos' `ResourceStatistics`. The `rx`
+/// fields count traffic into the container. The percentiles of the TCP round-trip time stay unset,
+/// because only the mean is known.
 pub(super) fn fill_mesos_statistics(
     statistics: &mut v1::ResourceStatistics,
     counters: &Counters,
@@ -117,8 +118,9 @@ pub(super) fn fill_mesos_statistics(
     }
 }
 
-/// Converts the eBPF block I/O counters to Mesos' blkio throttling statistics, because both count operations as they
-/// enter the block layer. The result has one entry, which names no device and is the sum over all devices.
+/// Converts the eBPF block I/O counters to Mesos' blkio throttling statistics, because both count
+/// operations as they enter the block layer. The result has one entry, which names no device and is
+/// the sum over all devices.
 fn blkio_statistics(counters: &Counters) -> blkio::Statistics {
     let values = |read: u64, written: u64| {
         let value = |op: blkio::Operation, value: u64| blkio::Value {

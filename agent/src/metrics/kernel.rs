@@ -65,8 +65,8 @@ enum Unit {
     Us,
 }
 
-/// Definition of a metric other than network traffic: the eBPF feature that it needs, its name, an optional label (name
-/// and value), its unit, and the function that reads its value.
+/// Definition of a metric other than network traffic: the eBPF feature that it needs, its name, an
+/// optional label (name and value), its unit, and the function that reads its value.
 type Counter = (Feature, Name, Option<(&'static str, &'static str)>, Unit, fn(&Counters) -> u64);
 
 const READ: Option<(&str, &str)> = Some(("operation", "read"));
@@ -102,13 +102,15 @@ const COUNTERS: [Counter; 19] = [
     (Feature::Ports, name!("udp_unassigned"), None, Unit::Count, |c| c.udp_unassigned),
 ];
 
-/// Metric for the port and device denials that were only counted, because they exceeded the rate limit for reports.
+/// Metric for the port and device denials that were only counted, because they exceeded the rate
+/// limit for reports.
 const UNREPORTED: Name = name!("unreported_denials");
 
 const RUN_QUEUE_DELAY: Name = name!("run_queue_delay_seconds");
 
-/// Number of adjacent eBPF histogram buckets that are merged into one Prometheus bucket. Merging them in pairs saves
-/// half of the time series. Each Prometheus bucket's upper bound is then four times the previous bound.
+/// Number of adjacent eBPF histogram buckets that are merged into one Prometheus bucket. Merging
+/// them in pairs saves half of the time series. Each Prometheus bucket's upper bound is then four
+/// times the previous bound.
 const MERGED_BUCKETS: usize = 2;
 
 /// Adds the metrics of the features that are on.

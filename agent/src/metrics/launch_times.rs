@@ -1,4 +1,5 @@
-//! Measures launch latency, from the event loop receiving the request until it learns that the command was executed.
+//! Measures launch latency, from the event loop receiving the request until it learns that the
+//! command was executed.
 
 use std::collections::HashMap;
 use std::time::Instant;
@@ -6,8 +7,8 @@ use std::time::Instant;
 use mezzo_telemetry::Timer;
 use mezzo_types::ContainerId;
 
-/// Measures how long container launches take. `start_times` has one entry per launch in progress, so it
-/// cannot grow beyond the number of tasks.
+/// Measures how long container launches take. `start_times` has one entry per launch in progress,
+/// so it cannot grow beyond the number of tasks.
 #[derive(Debug)]
 pub(crate) struct LaunchTimes {
     timer: Timer,

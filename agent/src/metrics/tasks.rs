@@ -1,4 +1,5 @@
-//! Prometheus metrics for the resource usage of running tasks, labeled by framework, executor, task and role.
+//! Prometheus metrics for the resource usage of running tasks, labeled by framework, executor, task
+//! and role.
 
 use mezzo_agent_accounting::Feature;
 use mezzo_agent_containerizer::accounts::Totals;
@@ -8,7 +9,8 @@ use super::disks;
 use super::kernel::{self, MetricScope};
 use crate::meter::{Features, Meter, Reading};
 
-/// Registers the usage of each running task, the totals including ended tasks, and the status of eBPF features.
+/// Registers the usage of each running task, the totals including ended tasks, and the status of
+/// eBPF features.
 pub(crate) fn register(metrics: &Metrics, meter: Meter) {
     metrics.family_source(move |families| {
         let (readings, totals) = meter.measure_all();

@@ -89,7 +89,8 @@ impl Entry {
         self.stage.send_replace(TaskStage::Ended);
     }
 
-    /// Has the container destroyed. For a session without a container, only records that its command was killed.
+    /// Has the container destroyed. For a session without a container, only records that its
+    /// command was killed.
     pub(crate) fn kill(&self) {
         if self.record.has_container() { self.kill_requested.cancel() } else { self.end(killed()) }
     }
@@ -99,7 +100,8 @@ impl Entry {
         self.stage().wait_for(|stage| *stage != TaskStage::Launching).await.ok();
     }
 
-    /// Waits until the end of the container is certain, but not for its processes, which may be stuck in the kernel.
+    /// Waits until the end of the container is certain, but not for its processes, which may be
+    /// stuck in the kernel.
     pub(crate) async fn ending(&self) {
         self.ending.cancelled().await;
     }

@@ -1,5 +1,6 @@
-//! Records of the containers that API callers launch. No such container survives a reboot, so the records are files in
-//! the runtime directory, and need no sync. Later releases read them: never change or reuse a protobuf tag.
+//! Records of the containers that API callers launch. No such container survives a reboot, so the
+//! records are files in the runtime directory, and need no sync. Later releases read them: never
+//! change or reuse a protobuf tag.
 
 use std::fs;
 use std::io::{self, Write};
@@ -114,7 +115,8 @@ impl Records {
 
     /// Returns the records of this boot, and deletes all other files.
     ///
-    /// Fails if a file cannot be read. Without the record, the agent would destroy a running container as an orphan.
+    /// Fails if a file cannot be read. Without the record, the agent would destroy a running
+    /// container as an orphan.
     pub(super) fn load(&self, boot_id: &str) -> Result<Vec<Record>, ReadRecordsError> {
         let failed = |path: &Path, source| ReadRecordsError { path: path.to_owned(), source };
         let entries = match self.0.read_dir() {

@@ -1,4 +1,5 @@
-//! Makes the decisions for one container that the core makes for a task: when to destroy it, and how it ended.
+//! Makes the decisions for one container that the core makes for a task: when to destroy it, and
+//! how it ended.
 
 use std::sync::Arc;
 
@@ -26,7 +27,8 @@ impl Supervisor {
         Supervisor { containers: Arc::clone(containers), entry: Arc::clone(entry), record, events }
     }
 
-    /// Supervises the container in the background, from `state` until it is removed, or its parent ends.
+    /// Supervises the container in the background, from `state` until it is removed, or its parent
+    /// ends.
     pub(super) fn spawn(self, state: ObservedState) {
         let span = span::of_record(&self.entry.record.container);
         tokio::spawn(self.run(state).instrument(span));
@@ -91,8 +93,8 @@ impl Supervisor {
         killed()
     }
 
-    /// Stores the process before the launch is confirmed. Without it, a recovery that finds neither the launcher nor an exit
-    /// status would report that the launch has failed.
+    /// Stores the process before the launch is confirmed. Without it, a recovery that finds neither
+    /// the launcher nor an exit status would report that the launch has failed.
     fn start(&mut self, pid: i32, start_time_ticks: u64) {
         if self.record.container.pid != pid {
             mezzo_fault_points::hit!("agent.nested.started");

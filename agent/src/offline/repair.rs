@@ -1,7 +1,7 @@
 //! `mezzo agent repair`: rebuilds a damaged store.
 //!
-//! Records that cannot be decoded or do not match their key are dropped. Missing data is reconstructed from other
-//! records where possible, so that the agent keeps its id.
+//! Records that cannot be decoded or do not match their key are dropped. Missing data is
+//! reconstructed from other records where possible, so that the agent keeps its id.
 
 use std::path::Path;
 
@@ -24,11 +24,12 @@ use crate::checkpoint::{
 const FAMILIES: [&str; 7] =
     [AGENT, TASKS, CONTAINERS, OPERATIONS, EXECUTORS, UPDATES, DESCRIPTIONS];
 
-/// Checks the records in `work_dir`, whose agent must be stopped. If `replace` is set and there is damage, replaces the
-/// store with the salvaged records.
+/// Checks the records in `work_dir`, whose agent must be stopped. If `replace` is set and there is
+/// damage, replaces the store with the salvaged records.
 ///
 /// # Errors
-/// Fails without changing anything if the store is missing or in use, or the new store cannot be written.
+/// Fails without changing anything if the store is missing or in use, or the new store cannot be
+/// written.
 pub fn repair(work_dir: &Path, replace: bool) -> Result<RepairReport, SalvageError> {
     let dir = store_path(work_dir);
     let mut salvage = Salvage::read(&dir, &layout())?;
@@ -51,8 +52,8 @@ pub fn repair(work_dir: &Path, replace: bool) -> Result<RepairReport, SalvageErr
     Ok(report)
 }
 
-/// Repairs the records that were salvaged from each column family: drops invalid records, and reconstructs missing data
-/// from other records. Adds each loss to `report`.
+/// Repairs the records that were salvaged from each column family: drops invalid records, and
+/// reconstructs missing data from other records. Adds each loss to `report`.
 fn repair_records(
     [agent, tasks, containers, operations, executors, updates, descriptions]: &mut [FamilyContents;
              7],
@@ -162,7 +163,8 @@ fn repair_records(
     ];
 }
 
-/// Removes the records for which `check` returns `None`, and lists them as lost in `report`. Returns their number.
+/// Removes the records for which `check` returns `None`, and lists them as lost in `report`.
+/// Returns their number.
 fn retain_valid(
     records: &mut FamilyContents,
     family: &str,
@@ -180,7 +182,8 @@ fn retain_valid(
     count_before - records.len()
 }
 
-/// Reconstructs the agent's identity: the id from a task record, and the boot id from a container record.
+/// Reconstructs the agent's identity: the id from a task record, and the boot id from a container
+/// record.
 fn reconstruct_identity(
     tasks: &FamilyContents,
     containers: &FamilyContents,
@@ -243,8 +246,9 @@ mod tests {
             work.path(),
             Batch::new().put(TASKS, &b"f\0t"[..], task("t", "1").encode_to_vec()),
         );
-        // The store has a task record, but lacks the records of the agent's identity and of its last launch. An intact
-        // store with tasks always has those two records, so the repair reports both as lost.
+        // The store has a task record, but lacks the records of the agent's identity and of its
+        // last launch. An intact store with tasks always has those two records, so the repair
+        // reports both as lost.
         let first = repair(work.path(), true).expect("repairs");
         assert_eq!(first.lost.len(), 2, "{first}");
         let second = repair(work.path(), true).expect("the repair should succeed");

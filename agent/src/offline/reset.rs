@@ -48,7 +48,8 @@ impl Reset {
         Ok(Self { flags: Flags { is_resetting: true, ..flags }, resources })
     }
 
-    /// Returns the directories of all persistent and named volumes. Also works while the agent runs.
+    /// Returns the directories of all persistent and named volumes. Also works while the agent
+    /// runs.
     pub fn volumes(&self) -> Vec<PathBuf> {
         leftovers::volumes(&self.flags.work_dir, &self.resources)
     }
@@ -58,8 +59,9 @@ impl Reset {
         leftovers::missing_disks(&self.flags.work_dir, &self.resources)
     }
 
-    /// Runs the agent without a master until it has stopped its tasks and removed their containers and networks. With
-    /// `force`, an agent that fails is replaced by a new agent, which kills the containers as orphans.
+    /// Runs the agent without a master until it has stopped its tasks and removed their containers
+    /// and networks. With `force`, an agent that fails is replaced by a new agent, which kills the
+    /// containers as orphans.
     ///
     /// # Errors
     /// The agent fails, or its directories belong to another agent.
@@ -119,7 +121,8 @@ impl Reset {
         Ok(())
     }
 
-    /// Returns flags that need no address, key, disk or plugin, any of which may be the cause of the failure.
+    /// Returns flags that need no address, key, disk or plugin, any of which may be the cause of
+    /// the failure.
     fn minimal_flags(&self) -> Flags {
         let mut flags = self.flags.clone();
         flags.machine.resources = None;

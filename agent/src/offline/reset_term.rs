@@ -1,7 +1,7 @@
 //! `mezzo agent reset-term`: lets an agent return to the real master after it followed an impostor.
 //!
-//! An agent rejects masters with a lower term than the highest it has seen. An impostor with a higher term therefore
-//! locks out the real master.
+//! An agent rejects masters with a lower term than the highest it has seen. An impostor with a
+//! higher term therefore locks out the real master.
 
 use std::path::{Path, PathBuf};
 
@@ -11,7 +11,8 @@ use mezzo_store::{Batch, WriteError};
 
 use crate::checkpoint::{CheckpointError, CheckpointStore, add_change, store_path};
 
-/// Failure to reset the highest master election term that the agent has seen. The agent's records are unchanged.
+/// Failure to reset the highest master election term that the agent has seen. The agent's records
+/// are unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum ResetTermError {
     #[error("{0} contains no records of an agent; set --work-dir to the agent's work directory")]
@@ -25,8 +26,8 @@ pub enum ResetTermError {
     Write(#[from] WriteError),
 }
 
-/// Makes the stopped agent of `work_dir` accept the next master regardless of its term. Returns the highest term that
-/// the agent had seen. The agent keeps its id and tasks.
+/// Makes the stopped agent of `work_dir` accept the next master regardless of its term. Returns the
+/// highest term that the agent had seen. The agent keeps its id and tasks.
 ///
 /// # Errors
 /// See [`ResetTermError`].
@@ -39,8 +40,9 @@ pub fn reset_term(work_dir: &Path) -> Result<u64, ResetTermError> {
     let previous_term = std::mem::take(&mut identity.highest_term);
     let mut batch = Batch::new();
     add_change(&mut batch, Change::PutIdentity(Box::new(identity)));
-    // Also reset the position (master term and sequence number) of the last task launch. The agent ignores launches
-    // with a lower position, so the high term of an impostor master would block all launches from the real master.
+    // Also reset the position (master term and sequence number) of the last task launch. The agent
+    // ignores launches with a lower position, so the high term of an impostor master would block
+    // all launches from the real master.
     add_change(&mut batch, Change::PutLastLaunch(LaunchPosition::default()));
     store.store().write_and_sync(batch)?;
     Ok(previous_term)

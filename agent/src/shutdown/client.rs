@@ -11,7 +11,8 @@ use tokio::time::timeout;
 
 use super::{CANCEL, DONE, MARKER, PREPARE, WAITING, socket_path};
 
-/// Time that the agent has to begin its answer. A hung agent stops no tasks, so it must not delay a reboot for long.
+/// Time that the agent has to begin its answer. A hung agent stops no tasks, so it must not delay a
+/// reboot for long.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A failure to prepare or cancel a shutdown of the machine.
@@ -37,8 +38,8 @@ pub enum ShutdownError {
     Failed(String),
 }
 
-/// Announces a shutdown to this machine's agent, and waits up to `limit` until the machine may go down. Passes each
-/// step to `show`, and returns the agent's summary.
+/// Announces a shutdown to this machine's agent, and waits up to `limit` until the machine may go
+/// down. Passes each step to `show`, and returns the agent's summary.
 ///
 /// # Errors
 /// See [`ShutdownError`]. An announcement that has reached the agent stays in force.

@@ -47,7 +47,8 @@ pub(crate) struct ShutdownServer {
 }
 
 impl ShutdownServer {
-    /// Listens in `runtime_dir`. A failure is only logged, because the running tasks need their agent.
+    /// Listens in `runtime_dir`. A failure is only logged, because the running tasks need their
+    /// agent.
     pub(crate) fn start(runtime_dir: &Path, boot_id: &str) -> Self {
         let (sender, requests) = mpsc::channel(1);
         let mut acceptor = JoinSet::new();
@@ -78,7 +79,8 @@ impl ShutdownServer {
         self.requests.recv().await
     }
 
-    /// Passes the core's progress to the waiting commands, and records the start or cancellation of a shutdown.
+    /// Passes the core's progress to the waiting commands, and records the start or cancellation of
+    /// a shutdown.
     pub(crate) fn publish(&self, progress: Option<ShutdownProgress>) {
         let former = *self.progress.borrow();
         if former.is_some() != progress.is_some()

@@ -7,7 +7,8 @@ use mezzo_discovery::{Detector, Locator};
 
 use crate::Flags;
 
-/// Addresses that are reserved for documentation (RFC 5737, RFC 3849), so that only a default route leads to them.
+/// Addresses that are reserved for documentation (RFC 5737, RFC 3849), so that only a default route
+/// leads to them.
 const REMOTE: [IpAddr; 2] = [
     IpAddr::V4(Ipv4Addr::new(203, 0, 113, 1)),
     IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1)),
@@ -22,8 +23,8 @@ pub fn advertised_ip(flags: &Flags) -> IpAddr {
     flags.advertise_ip.unwrap_or_else(|| ip(flags.ip, first_master()))
 }
 
-/// Returns the address of an agent that listens on `listening`. If that is a wildcard, returns the source address of
-/// the route to `master`, or else of the default route, or else loopback.
+/// Returns the address of an agent that listens on `listening`. If that is a wildcard, returns the
+/// source address of the route to `master`, or else of the default route, or else loopback.
 fn ip(listening: IpAddr, master: Option<IpAddr>) -> IpAddr {
     if !listening.is_unspecified() {
         return listening;
@@ -37,7 +38,8 @@ fn ip(listening: IpAddr, master: Option<IpAddr>) -> IpAddr {
     master.into_iter().chain(REMOTE).find_map(source_towards).unwrap_or(local_ip(listening))
 }
 
-/// Returns the address at which processes on this machine reach an agent that listens on `listening`.
+/// Returns the address at which processes on this machine reach an agent that listens on
+/// `listening`.
 pub fn local_ip(listening: IpAddr) -> IpAddr {
     match listening {
         IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
@@ -52,8 +54,9 @@ pub(super) fn machine_name() -> Option<String> {
     (!name.is_empty()).then(|| name.to_ascii_lowercase())
 }
 
-/// Returns the default of `--hostname`. An agent cannot recover its tasks under another name, so an agent that listens
-/// on all addresses keeps its `recorded` address for as long as the machine has that address.
+/// Returns the default of `--hostname`. An agent cannot recover its tasks under another name, so an
+/// agent that listens on all addresses keeps its `recorded` address for as long as the machine has
+/// that address.
 pub(super) fn hostname(listening: IpAddr, advertised: IpAddr, recorded: Option<&str>) -> String {
     let recorded =
         recorded.filter(|_| listening.is_unspecified()).and_then(|name| name.parse().ok());

@@ -1,7 +1,8 @@
 //! Detects the resources that `--resources` omits.
 //!
-//! The defaults match Mesos: all CPUs; memory minus 1 GB (half of it below 2 GB); the work directory's disk minus 5 GB
-//! (half of it below 10 GB); ports 31000 to 32000; and all GPUs if the `gpus` isolator is enabled.
+//! The defaults match Mesos: all CPUs; memory minus 1 GB (half of it below 2 GB); the work
+//! directory's disk minus 5 GB (half of it below 10 GB); ports 31000 to 32000; and all GPUs if the
+//! `gpus` isolator is enabled.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -51,8 +52,8 @@ pub(crate) fn explicit(
     Ok(Resources::parse(text, default_role).map_err(ResourcesError::Flag)?.map(without_port_0))
 }
 
-/// Adds detected values for the names that `resources` omits. `gpus` is the number of discovered GPUs, or `None` if the
-/// `gpus` isolator is off.
+/// Adds detected values for the names that `resources` omits. `gpus` is the number of discovered
+/// GPUs, or `None` if the `gpus` isolator is off.
 pub(crate) fn with_detected(
     mut resources: Resources,
     default_role: &str,

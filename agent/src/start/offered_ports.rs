@@ -1,15 +1,17 @@
-//! Determines the ports that `--ports-policy=enforce` protects. Only the task to which such a port is allocated can
-//! receive traffic on it.
+//! Determines the ports that `--ports-policy=enforce` protects. Only the task to which such a port
+//! is allocated can receive traffic on it.
 //!
-//! eBPF cannot tell whether a task or the kernel chose a socket's port. So the kernel must never choose an offered port
-//! as an ephemeral port: a client with that source port would get no replies.
+//! eBPF cannot tell whether a task or the kernel chose a socket's port. So the kernel must never
+//! choose an offered port as an ephemeral port: a client with that source port would get no
+//! replies.
 
 use std::{fs, io};
 
 use mezzo_agent_accounting::PortPolicy;
 use mezzo_types::Ranges;
 
-/// The range of ephemeral ports, such as `32768 60999`. This sysctl and `RESERVED` apply to IPv6 too.
+/// The range of ephemeral ports, such as `32768 60999`. This sysctl and `RESERVED` apply to IPv6
+/// too.
 const LOCAL_RANGE: &str = "/proc/sys/net/ipv4/ip_local_port_range";
 /// The ports that the kernel never chooses, such as `8080,40000-41000`.
 const RESERVED: &str = "/proc/sys/net/ipv4/ip_local_reserved_ports";

@@ -55,7 +55,8 @@ impl View {
         self.state.read().task_in(container)?.task.status.clone()
     }
 
-    /// Returns the newest container of a task of a pod. `run` restricts the search to one run of the pod.
+    /// Returns the newest container of a task of a pod. `run` restricts the search to one run of
+    /// the pod.
     pub(crate) fn container_in_pod(
         &self,
         framework: &FrameworkId,
@@ -119,7 +120,8 @@ impl State {
         })
     }
 
-    /// Returns the services that an executor or its tasks refer to. The tasks of a pod can see each other's data.
+    /// Returns the services that an executor or its tasks refer to. The tasks of a pod can see each
+    /// other's data.
     fn services_of(&self, framework: &FrameworkId, executor: &ExecutorId) -> Vec<String> {
         let mut services = BTreeSet::new();
         let mut collect = |secret: &mut v1::Secret| {

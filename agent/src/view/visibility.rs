@@ -23,8 +23,9 @@ pub(crate) struct Viewer<'a> {
     users: Option<BTreeMap<String, String>>,
 }
 
-/// The user and the role of a sandbox. The agent remembers only recent executors, so any framework can make both
-/// unknown by starting many executors. Access then needs the permission for all sandboxes.
+/// The user and the role of a sandbox. The agent remembers only recent executors, so any framework
+/// can make both unknown by starting many executors. Access then needs the permission for all
+/// sandboxes.
 #[derive(Default)]
 struct SandboxOwner {
     user: Option<String>,
@@ -57,9 +58,9 @@ impl View {
         Viewer { caller, view: self, users }
     }
 
-    /// Checks that the caller may access the sandbox of an executor or command task. An executor id can be reused by a
-    /// different user, so `container` selects the container whose user is checked. Pass `None` only if no sandbox will
-    /// be read.
+    /// Checks that the caller may access the sandbox of an executor or command task. An executor id
+    /// can be reused by a different user, so `container` selects the container whose user is
+    /// checked. Pass `None` only if no sandbox will be read.
     pub(crate) fn check_sandbox(
         &self,
         caller: &Caller,
@@ -77,8 +78,8 @@ impl View {
 }
 
 impl State {
-    /// Returns the owner of an executor's sandbox in `container`. If `container` is `None`, uses the executor's
-    /// newest container.
+    /// Returns the owner of an executor's sandbox in `container`. If `container` is `None`, uses
+    /// the executor's newest container.
     fn owner_of_sandbox(
         &self,
         framework: &FrameworkId,
@@ -101,8 +102,8 @@ impl State {
         Some(SandboxOwner { user: self.sandbox_user(entry), role: entry.role().to_owned() })
     }
 
-    /// Returns the user of a task's sandbox. Unlike [`Self::owner_of_sandbox`], this does not search the tasks, so it is cheap
-    /// enough to call for every task.
+    /// Returns the user of a task's sandbox. Unlike [`Self::owner_of_sandbox`], this does not
+    /// search the tasks, so it is cheap enough to call for every task.
     fn sandbox_user(&self, entry: &Entry) -> Option<String> {
         let TaskView { framework_id, executor_id, container, info, .. } = &*entry.task;
         let command = match executor_id.as_ref().filter(|_| !entry.task.has_own_container()) {
@@ -116,7 +117,8 @@ impl State {
         self.user_of_command(framework_id, command.as_ref())
     }
 
-    /// Finds the executor that runs or ran in `container`, or the newest executor with this id if `container` is `None`.
+    /// Finds the executor that runs or ran in `container`, or the newest executor with this id if
+    /// `container` is `None`.
     fn find_executor(
         &self,
         framework: &FrameworkId,
@@ -154,8 +156,9 @@ impl Viewer<'_> {
         self.caller.may_view_framework(&info.user, info.principal.as_deref(), roles_of(info))
     }
 
-    /// Returns whether the caller may view a task, executor or container, and its framework. The ACLs are checked
-    /// against the user that the workload runs as: `workload_user`, or the framework's user if that is `None`.
+    /// Returns whether the caller may view a task, executor or container, and its framework. The
+    /// ACLs are checked against the user that the workload runs as: `workload_user`, or the
+    /// framework's user if that is `None`.
     fn sees(
         &self,
         action: Action,
@@ -309,7 +312,8 @@ mod tests {
     use super::*;
     use crate::view::COMPLETED_FRAMEWORKS_MAX;
 
-    /// Creates a caller. The ACLs restrict `ann` to workloads that run as her, and allow other principals everything.
+    /// Creates a caller. The ACLs restrict `ann` to workloads that run as her, and allow other
+    /// principals everything.
     fn caller(principal: &str) -> Caller {
         let rules = r#"[{"principals": {"values": ["ann"]}, "users": {"values": ["ann"]}},
                         {"principals": {"values": ["ann"]}, "users": {"type": "NONE"}}]"#;
@@ -418,7 +422,8 @@ mod tests {
         }
     }
 
-    /// The attack: a framework pushes a root task out of the agent's history, and then reads the task's sandbox.
+    /// The attack: a framework pushes a root task out of the agent's history, and then reads the
+    /// task's sandbox.
     #[test]
     fn rule_that_denies_one_user_protects_forgotten_sandboxes() {
         let acls = r#"{"access_sandboxes": [{"principals": {"type": "NONE"}, "users": {"values": ["root"]}}]}"#;
@@ -429,7 +434,8 @@ mod tests {
         assert!(!may_read("task-root") && !may_read("forgotten"));
     }
 
-    /// Creates a view in which bob's framework has completed, with its task and the executor `executor-bob`.
+    /// Creates a view in which bob's framework has completed, with its task and the executor
+    /// `executor-bob`.
     fn view_after_bob() -> View {
         let view = view();
         let info = v1::ExecutorInfo {
@@ -454,7 +460,8 @@ mod tests {
         view
     }
 
-    /// The attack: ann subscribes with the id of bob's removed framework and launches a task on the agent.
+    /// The attack: ann subscribes with the id of bob's removed framework and launches a task on the
+    /// agent.
     #[test]
     fn later_framework_with_same_id_inherits_no_sandboxes_or_history() {
         let view = view_after_bob();
@@ -479,7 +486,8 @@ mod tests {
         assert_eq!(view.executors().completed_executors.len(), 2);
     }
 
-    /// The attack: other frameworks push bob's framework out of the history, so that the user of its tasks is unknown.
+    /// The attack: other frameworks push bob's framework out of the history, so that the user of
+    /// its tasks is unknown.
     #[test]
     fn rule_that_denies_one_user_hides_tasks_of_forgotten_framework() {
         let view = view_after_bob();

@@ -1,5 +1,5 @@
-//! The parts of bpf(2) that the eBPF library `aya` lacks: untyped maps with batch lookups, cgroup links, and pinning
-//! objects in bpffs.
+//! The parts of bpf(2) that the eBPF library `aya` lacks: untyped maps with batch lookups, cgroup
+//! links, and pinning objects in bpffs.
 
 use std::ffi::{CStr, CString};
 use std::io;
@@ -26,7 +26,8 @@ const PER_CPU: [u32; 4] = [5, 6, 10, 21];
 /// Initial batch size, in entries.
 const BATCH: usize = 256;
 
-/// An eBPF map. Keys and values are bytes; their lengths are checked against the sizes that the kernel reports.
+/// An eBPF map. Keys and values are bytes; their lengths are checked against the sizes that the
+/// kernel reports.
 #[derive(Debug)]
 pub struct BpfMap {
     fd: OwnedFd,
@@ -147,7 +148,8 @@ impl BpfMap {
         })
     }
 
-    /// Opens a pinned map. Fails with EINVAL, ENOENT or EACCES if the path is not an accessible map.
+    /// Opens a pinned map. Fails with EINVAL, ENOENT or EACCES if the path is not an accessible
+    /// map.
     pub fn open(path: &Path) -> io::Result<Self> {
         BpfMap::new(bpf_open(path)?)
     }
@@ -167,13 +169,14 @@ impl BpfMap {
         self.max_entries
     }
 
-    /// Returns the value of `key`, or `None` if the key does not exist. For a per-CPU map, returns the values of all
-    /// CPUs, concatenated.
+    /// Returns the value of `key`, or `None` if the key does not exist. For a per-CPU map, returns
+    /// the values of all CPUs, concatenated.
     pub fn get(&self, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
         self.check_lengths(key, None)?;
         let mut value = vec![0u8; self.value_length * self.copies];
         let mut attributes = self.element(key, value.as_mut_ptr() as u64);
-        // SAFETY: the kernel reads the key and writes the values; both buffers have the sizes that the map requires.
+        // SAFETY: the kernel reads the key and writes the values; both buffers have the sizes that
+        // the map requires.
         match unsafe { bpf(MAP_LOOKUP, &mut attributes) } {
             Ok(_) => Ok(Some(value)),
             Err(error) if error.raw_os_error() == Some(libc::ENOENT) => Ok(None),
@@ -181,8 +184,8 @@ impl BpfMap {
         }
     }
 
-    /// Inserts or replaces an entry. For a per-CPU map, `values` holds the values of all CPUs, concatenated, as in
-    /// [`get`](Self::get). Fails with E2BIG when the map is full.
+    /// Inserts or replaces an entry. For a per-CPU map, `values` holds the values of all CPUs,
+    /// concatenated, as in [`get`](Self::get). Fails with E2BIG when the map is full.
     pub fn set(&self, key: &[u8], values: &[u8]) -> io::Result<()> {
         self.check_lengths(key, Some(values))?;
         let mut attributes = self.element(key, values.as_ptr() as u64);
@@ -202,9 +205,9 @@ impl BpfMap {
         }
     }
 
-    /// Calls `visit` with the key and values (as from [`get`](Self::get)) of every entry of a hash map. Takes one
-    /// system call per few hundred entries. Entries added or removed meanwhile may be missed; every other entry
-    /// is visited exactly once.
+    /// Calls `visit` with the key and values (as from [`get`](Self::get)) of every entry of a hash
+    /// map. Takes one system call per few hundred entries. Entries added or removed meanwhile may
+    /// be missed; every other entry is visited exactly once.
     pub fn for_each(&self, mut visit: impl FnMut(&[u8], &[u8])) -> io::Result<()> {
         let stride = self.value_length * self.copies;
         let mut capacity = BATCH;
@@ -226,14 +229,15 @@ impl BpfMap {
                 map: self.fd.as_raw_fd() as u32,
                 ..Batch::default()
             };
-            // SAFETY: the kernel writes at most `count` keys and values, which fit into `keys` and `values`. It also
-            // writes a cursor of at most 64 bytes, which fits into `next`.
+            // SAFETY: the kernel writes at most `count` keys and values, which fit into `keys` and
+            // `values`. It also writes a cursor of at most 64 bytes, which fits into `next`.
             let outcome = unsafe { bpf(MAP_LOOKUP_BATCH, &mut attributes) };
             let is_last_batch = match outcome {
                 Ok(_) => false,
                 Err(error) if error.raw_os_error() == Some(libc::ENOENT) => true,
                 Err(error) if error.raw_os_error() == Some(libc::ENOSPC) => {
-                    // A single hash bucket has more entries than the batch can hold, so retry with a larger batch.
+                    // A single hash bucket has more entries than the batch can hold, so retry with
+                    // a larger batch.
                     capacity *= 2;
                     keys.resize(capacity * self.key_length, 0);
                     values.resize(capacity * stride, 0);
@@ -291,8 +295,8 @@ pub fn bpf_pin(fd: BorrowedFd<'_>, path: &Path) -> io::Result<()> {
     unsafe { bpf(OBJ_PIN, &mut attributes) }.map(drop)
 }
 
-/// Attaches a program to a cgroup, in addition to existing programs. It stays attached while the link is open or
-/// pinned.
+/// Attaches a program to a cgroup, in addition to existing programs. It stays attached while the
+/// link is open or pinned.
 pub fn bpf_link_cgroup(
     program: BorrowedFd<'_>,
     cgroup: BorrowedFd<'_>,
@@ -310,8 +314,8 @@ pub fn bpf_link_cgroup(
     Ok(unsafe { OwnedFd::from_raw_fd(fd as i32) })
 }
 
-/// Attaches a program to a tracepoint of the kernel. `name` is `None` for a BTF-typed program, whose tracepoint was fixed
-/// when it was loaded.
+/// Attaches a program to a tracepoint of the kernel. `name` is `None` for a BTF-typed program,
+/// whose tracepoint was fixed when it was loaded.
 pub fn bpf_link_tracepoint(program: BorrowedFd<'_>, name: Option<&CStr>) -> io::Result<OwnedFd> {
     let mut attributes = Tracepoint {
         name: name.map_or(0, |name| name.as_ptr() as u64),

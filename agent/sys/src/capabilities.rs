@@ -5,7 +5,8 @@ use std::io;
 /// Upper bound of capability numbers.
 const CAPABILITY_LIMIT: u32 = 64;
 
-/// The kernel's `_LINUX_CAPABILITY_VERSION_3`, in which each 64-bit capability set is split into two 32-bit halves.
+/// The kernel's `_LINUX_CAPABILITY_VERSION_3`, in which each 64-bit capability set is split into
+/// two 32-bit halves.
 const VERSION: u32 = 0x2008_0522;
 
 /// `struct __user_cap_header_struct`.
@@ -41,8 +42,8 @@ pub fn bound_capabilities(kept: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Drops all capabilities except `kept` from this thread and the threads that it starts. A program executed as root
-/// regains the whole [bounding set](bound_capabilities).
+/// Drops all capabilities except `kept` from this thread and the threads that it starts. A program
+/// executed as root regains the whole [bounding set](bound_capabilities).
 pub fn limit_capabilities(kept: u64) -> io::Result<()> {
     change_sets(kept, |half, kept| {
         half.effective &= kept;
@@ -51,14 +52,14 @@ pub fn limit_capabilities(kept: u64) -> io::Result<()> {
     })
 }
 
-/// Sets the inheritable set. A capability in this set can be [made ambient](keep_capabilities_across_exec) even after
-/// it has left the bounding set.
+/// Sets the inheritable set. A capability in this set can be [made
+/// ambient](keep_capabilities_across_exec) even after it has left the bounding set.
 pub fn set_inheritable_capabilities(set: u64) -> io::Result<()> {
     change_sets(set, |half, set| half.inheritable = set)
 }
 
-/// Makes `kept` ambient, so that programs executed from now on have these capabilities even if they do not run as root.
-/// This thread must have them in its permitted set.
+/// Makes `kept` ambient, so that programs executed from now on have these capabilities even if they
+/// do not run as root. This thread must have them in its permitted set.
 pub fn keep_capabilities_across_exec(kept: u64) -> io::Result<()> {
     set_inheritable_capabilities(kept)?;
     for number in (0..CAPABILITY_LIMIT).filter(|number| kept >> number & 1 == 1) {
@@ -73,8 +74,9 @@ pub fn keep_capabilities_across_exec(kept: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Reads this thread's capability sets, lets `change` modify them, and writes them back. The kernel splits the sets
-/// into two 32-bit halves, so `change` is called twice, each time with the matching 32 bits of `set`.
+/// Reads this thread's capability sets, lets `change` modify them, and writes them back. The kernel
+/// splits the sets into two 32-bit halves, so `change` is called twice, each time with the matching
+/// 32 bits of `set`.
 fn change_sets(set: u64, change: impl Fn(&mut CapUserData, u32)) -> io::Result<()> {
     let mut header = Header { version: VERSION, pid: 0 };
     let mut halves = [CapUserData::default(); 2];

@@ -9,10 +9,10 @@ use nix::unistd::execveat;
 
 /// Replaces this process with the executable that the descriptor `program` refers to.
 ///
-/// Descriptor `n` of the new program is `descriptors[n]`; all other descriptors are closed. `report` is a
-/// descriptor for reporting a failure. If a step fails, this function calls `on_failure` with the error and
-/// with `report` or a duplicate of it, then exits with code 255. Call it only in a forked child, because it
-/// overwrites this process's descriptors.
+/// Descriptor `n` of the new program is `descriptors[n]`; all other descriptors are closed.
+/// `report` is a descriptor for reporting a failure. If a step fails, this function calls
+/// `on_failure` with the error and with `report` or a duplicate of it, then exits with code 255.
+/// Call it only in a forked child, because it overwrites this process's descriptors.
 pub fn execute(
     program: BorrowedFd<'_>,
     arguments: &[CString],
@@ -24,8 +24,8 @@ pub fn execute(
     let first_free = RawFd::try_from(descriptors.len()).unwrap_or(RawFd::MAX);
     let mut report_copy = None;
     let error = (|| {
-        // First duplicate all needed descriptors to numbers from `first_free` up, because the numbers below are about
-        // to be overwritten.
+        // First duplicate all needed descriptors to numbers from `first_free` up, because the
+        // numbers below are about to be overwritten.
         let report = duplicate_above(report, first_free)?;
         let program = duplicate_above(program, first_free)?;
         report_copy = Some(report);
@@ -49,7 +49,8 @@ pub fn execute(
     unsafe { libc::_exit(255) }
 }
 
-/// Duplicates `descriptor` to the first free number that is at least `lowest`. The copy is close-on-exec.
+/// Duplicates `descriptor` to the first free number that is at least `lowest`. The copy is
+/// close-on-exec.
 pub(crate) fn duplicate_above(descriptor: BorrowedFd<'_>, lowest: RawFd) -> io::Result<OwnedFd> {
     let number = fcntl(descriptor, FcntlArg::F_DUPFD_CLOEXEC(lowest))?;
     // SAFETY: fcntl has just created this descriptor, so it has no other owner.
@@ -58,16 +59,16 @@ pub(crate) fn duplicate_above(descriptor: BorrowedFd<'_>, lowest: RawFd) -> io::
 
 /// Duplicates `source` to the descriptor `number`. The copy stays open across exec.
 fn duplicate_to(source: BorrowedFd<'_>, number: RawFd) -> io::Result<()> {
-    // SAFETY: `dup2` closes whatever descriptor had this number. The code that owns that descriptor never runs again:
-    // `execute` does not return, and uses only duplicates with higher numbers.
+    // SAFETY: `dup2` closes whatever descriptor had this number. The code that owns that descriptor
+    // never runs again: `execute` does not return, and uses only duplicates with higher numbers.
     match unsafe { libc::dup2(source.as_raw_fd(), number) } {
         -1 => Err(io::Error::last_os_error()),
         _ => Ok(()),
     }
 }
 
-/// Sets close-on-exec on all descriptors numbered `first` or higher. They cannot be closed now, because Rust values
-/// such as `OwnedFd` still own them.
+/// Sets close-on-exec on all descriptors numbered `first` or higher. They cannot be closed now,
+/// because Rust values such as `OwnedFd` still own them.
 fn close_on_exec_from(first: RawFd) -> io::Result<()> {
     // SAFETY: takes no pointers, and changes flags only.
     let result = unsafe {

@@ -19,12 +19,13 @@ pub struct FileAccess<'a> {
     pub groups: &'a [u32],
 }
 
-/// Runs `work` on a new thread that has exactly this user's access to files, and returns its result.
+/// Runs `work` on a new thread that has exactly this user's access to files, and returns its
+/// result.
 ///
-/// The thread drops all capabilities, but keeps `CAP_DAC_OVERRIDE` and `CAP_DAC_READ_SEARCH` if `user` is root.
-/// Credentials belong to a thread, so the rest of the process is not affected. The thread ends after `work`, so no
-/// other code runs with these credentials. The thread keeps the caller's real user id, so the user's own processes
-/// cannot send signals to it.
+/// The thread drops all capabilities, but keeps `CAP_DAC_OVERRIDE` and `CAP_DAC_READ_SEARCH` if
+/// `user` is root. Credentials belong to a thread, so the rest of the process is not affected. The
+/// thread ends after `work`, so no other code runs with these credentials. The thread keeps the
+/// caller's real user id, so the user's own processes cannot send signals to it.
 ///
 /// The caller must be root, or this fails with `EPERM`.
 pub fn with_file_access<T: Send>(
@@ -56,8 +57,8 @@ fn switch_to_user(user: FileAccess<'_>) -> io::Result<()> {
     let (uid, gid) = (Uid::from_raw(uid), Gid::from_raw(gid));
     setfsgid(gid);
     setfsuid(uid);
-    // `setfsgid` and `setfsuid` report no errors; they only return the previous id. So call them again to check that
-    // the ids have changed.
+    // `setfsgid` and `setfsuid` report no errors; they only return the previous id. So call them
+    // again to check that the ids have changed.
     if setfsgid(gid) != gid || setfsuid(uid) != uid {
         return Err(io::Error::from_raw_os_error(libc::EPERM));
     }

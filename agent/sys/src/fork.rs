@@ -26,8 +26,9 @@ impl KeptFds {
         KeptFds { closed: Vec::new() }
     }
 
-    /// Keeps only the standard streams and `kept`. The child closes all other descriptors right after the fork, so that
-    /// a stalled child cannot keep the locks and sockets of a dead parent alive.
+    /// Keeps only the standard streams and `kept`. The child closes all other descriptors right
+    /// after the fork, so that a stalled child cannot keep the locks and sockets of a dead parent
+    /// alive.
     pub fn only(kept: &[BorrowedFd<'_>]) -> KeptFds {
         let numbers = kept.iter().filter_map(|fd| libc::c_uint::try_from(fd.as_raw_fd()).ok());
         let mut numbers: Vec<libc::c_uint> = (0..3).chain(numbers).collect();
@@ -38,23 +39,28 @@ impl KeptFds {
     }
 }
 
-/// Selects the parent of the new process. The parent gets SIGCHLD when that process exits, and must reap it.
+/// Selects the parent of the new process. The parent gets SIGCHLD when that process exits, and must
+/// reap it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Parent {
     Caller,
-    /// The parent of the calling process (`CLONE_PARENT`), so the new process becomes the caller's sibling.
+    /// The parent of the calling process (`CLONE_PARENT`), so the new process becomes the caller's
+    /// sibling.
     CallersParent,
 }
 
-/// Forks and runs `child` in the new process. The return value of `child` is the exit code (255 on panic).
+/// Forks and runs `child` in the new process. The return value of `child` is the exit code (255 on
+/// panic).
 ///
-/// Returns the child's pid as seen from the caller's pid namespace. The child shares no memory with the caller. To join
-/// a cgroup, the child writes to `cgroup.procs`, which works on every hierarchy and kernel. `CLONE_INTO_CGROUP` is not
-/// used: it needs cgroup v2, and some kernels reject it for a cgroup on which `cgroup.kill` was used before.
+/// Returns the child's pid as seen from the caller's pid namespace. The child shares no memory with
+/// the caller. To join a cgroup, the child writes to `cgroup.procs`, which works on every hierarchy
+/// and kernel. `CLONE_INTO_CGROUP` is not used: it needs cgroup v2, and some kernels reject it for
+/// a cgroup on which `cgroup.kill` was used before.
 ///
 /// `child` must use only the descriptors in `keep`.
 ///
-/// Fails if this process has more than one thread, because the child could inherit held locks, such as the allocator's.
+/// Fails if this process has more than one thread, because the child could inherit held locks, such
+/// as the allocator's.
 pub fn fork(
     parent: Parent,
     namespaces: CloneFlags,
@@ -72,8 +78,8 @@ pub(crate) fn check_threads() -> io::Result<()> {
     }
 }
 
-/// Forks like [`fork`], but does not count the threads. The caller must have [checked](check_threads) that this process
-/// has only one thread.
+/// Forks like [`fork`], but does not count the threads. The caller must have
+/// [checked](check_threads) that this process has only one thread.
 pub(crate) fn copy_process(
     parent: Parent,
     namespaces: CloneFlags,
@@ -91,22 +97,24 @@ pub(crate) fn copy_process(
         Parent::CallersParent => libc::CLONE_PARENT,
     };
     let flags = libc::c_long::from(namespaces.bits() | parent | libc::SIGCHLD);
-    // JUSTIFICATION: libc's fork() cannot create the child in new namespaces, and unshare(CLONE_NEWPID) would cost a
-    // second fork.
-    // SAFETY: clone without CLONE_VM and without a stack behaves like fork. The process has one thread (checked), so
-    // the child inherits no lock that another thread holds. glibc's fork handlers do not run, but this program
-    // registers none.
+    // JUSTIFICATION: libc's fork() cannot create the child in new namespaces, and
+    // unshare(CLONE_NEWPID) would cost a second fork.
+    // SAFETY: clone without CLONE_VM and without a stack behaves like fork. The process has one
+    // thread (checked), so the child inherits no lock that another thread holds. glibc's fork
+    // handlers do not run, but this program registers none.
     let pid = unsafe { libc::syscall(libc::SYS_clone, flags, 0, 0, 0, 0) };
     match pid {
         -1 => Err(io::Error::last_os_error()),
         0 => {
             for (first, last) in keep.closed {
-                // SAFETY: takes no pointers. The owners of these descriptors are copies in this child, which exits
-                // without running destructors. The parent's descriptors are unaffected.
+                // SAFETY: takes no pointers. The owners of these descriptors are copies in this
+                // child, which exits without running destructors. The parent's descriptors are
+                // unaffected.
                 unsafe { libc::syscall(libc::SYS_close_range, first, last, 0) };
             }
             let code = catch_unwind(AssertUnwindSafe(child)).unwrap_or(255);
-            // SAFETY: ends the child without running the exit handlers that it inherited from the parent.
+            // SAFETY: ends the child without running the exit handlers that it inherited from the
+            // parent.
             unsafe { libc::_exit(code) }
         }
         pid => i32::try_from(pid).map_err(io::Error::other),
@@ -119,7 +127,8 @@ mod tests {
 
     #[test]
     fn refuses_to_fork_multithreaded_process() {
-        // The process has several threads already, because the test harness runs each test on its own thread.
+        // The process has several threads already, because the test harness runs each test on its
+        // own thread.
         let error = fork(Parent::Caller, CloneFlags::empty(), KeptFds::all(), || 0)
             .expect_err("must not fork");
         assert!(error.to_string().contains("threads"), "{error}");

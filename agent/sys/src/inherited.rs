@@ -11,11 +11,11 @@ const FIRST_NON_STDIO_FD: RawFd = 3;
 
 static TAKEN: AtomicBool = AtomicBool::new(false);
 
-/// Takes ownership of all inherited descriptors except the standard streams, keyed by number, and sets close-on-exec on
-/// them. A second call fails.
+/// Takes ownership of all inherited descriptors except the standard streams, keyed by number, and
+/// sets close-on-exec on them. A second call fails.
 ///
-/// Descriptors that this process opened are recognized by their close-on-exec flag, which the standard library and this
-/// project always set.
+/// Descriptors that this process opened are recognized by their close-on-exec flag, which the
+/// standard library and this project always set.
 pub fn inherited_descriptors() -> io::Result<BTreeMap<RawFd, OwnedFd>> {
     if TAKEN.swap(true, Ordering::AcqRel) {
         return Err(io::Error::other(
@@ -33,7 +33,8 @@ pub fn inherited_descriptors() -> io::Result<BTreeMap<RawFd, OwnedFd>> {
         if number < FIRST_NON_STDIO_FD || flags == -1 || flags & libc::FD_CLOEXEC != 0 {
             continue;
         }
-        // SAFETY: the descriptor predates this program, so it has no owner; `TAKEN` ensures that it is taken only once.
+        // SAFETY: the descriptor predates this program, so it has no owner; `TAKEN` ensures that it
+        // is taken only once.
         let descriptor = unsafe { OwnedFd::from_raw_fd(number) };
         // SAFETY: changes a flag of a descriptor that is ours.
         if unsafe { libc::fcntl(number, libc::F_SETFD, libc::FD_CLOEXEC) } == -1 {
@@ -54,7 +55,8 @@ mod tests {
     #[test]
     fn takes_only_inherited_descriptors_once() {
         let owned_file = File::open("/dev/null").expect("file");
-        // Simulate a descriptor inherited across exec: no Rust value owns it, and it is not close-on-exec.
+        // Simulate a descriptor inherited across exec: no Rust value owns it, and it is not
+        // close-on-exec.
         // SAFETY: makes a new descriptor.
         let inherited = unsafe { libc::dup(owned_file.as_raw_fd()) };
         assert!(inherited >= FIRST_NON_STDIO_FD);

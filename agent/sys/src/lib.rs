@@ -2,8 +2,8 @@
 //!
 //! - [`fork`], [`Parent`], [`KeptFds`]: fork of a single-threaded process into new namespaces;
 //! - [`kill_unless_exec_within`]: a time limit for a forked process;
-//! - [`fork_into_namespaces`], [`tcp_socket_in_namespace`]: creating a process or a socket in the namespaces
-//!   of another process;
+//! - [`fork_into_namespaces`], [`tcp_socket_in_namespace`]: creating a process or a socket in the
+//!   namespaces of another process;
 //! - [`execute`]: exec of an open file with an exact set of descriptors, all others closed;
 //! - [`inherited_descriptors`]: descriptors inherited across exec;
 //! - [`default_signals`]: signal dispositions;
@@ -14,14 +14,18 @@
 //! - [`limit_open_files`], [`grow_descriptor_table`]: room for open files;
 //! - [`send_packet`], [`receive_packet`]: packets with descriptors over a unix socket;
 //! - [`BpfMap`], [`bpf_link_cgroup`], [`bpf_pin`]: maps, links and pins of eBPF programs;
-//! - [`copy_mount`], [`attach_mount`], [`forbid`], [`allow_writing`]: descriptor-based mounts and mount attributes;
+//! - [`copy_mount`], [`attach_mount`], [`forbid`], [`allow_writing`]: descriptor-based mounts and
+//!   mount attributes;
 //! - [`create_user_namespace`], [`map_ids`]: user namespaces and idmapped mounts;
-//! - [`set_resource_limit`], [`hard_resource_limit`]: resource limits, identified by their `RLIMIT_…` numbers;
-//! - [`disable_checksum_offload`]: making the kernel compute the checksums of an interface's packets;
+//! - [`set_resource_limit`], [`hard_resource_limit`]: resource limits, identified by their
+//!   `RLIMIT_…` numbers;
+//! - [`disable_checksum_offload`]: making the kernel compute the checksums of an interface's
+//!   packets;
 //! - [`listen_queue`](fn@listen_queue): waiting and dropped connections of a listening socket;
 //! - [`send_queue_bytes`]: the data that a socket has not delivered yet;
 //! - [`in_mount_namespace`]: running code in the mount namespace of another process;
-//! - [`bound_capabilities`], [`limit_capabilities`], [`filter_system_calls`]: capabilities and seccomp filters;
+//! - [`bound_capabilities`], [`limit_capabilities`], [`filter_system_calls`]: capabilities and
+//!   seccomp filters;
 //! - [`join_new_session_keyring`]: giving up inherited kernel keys;
 //! - [`with_file_access`]: files opened with the permissions of another user;
 //! - [`free_memory_last`]: making a dying process close its sockets before its memory is freed;
@@ -31,8 +35,8 @@
 //! - [`share_descriptors`]: comparing the descriptor tables of threads;
 //! - [`get_xattr`], [`set_xattr`], [`clear_protection`]: attributes of files.
 //!
-//! Errors are `std::io::Error` with the call's errno; callers add the context. Linux 5.12 or later (mount_setattr) is
-//! required.
+//! Errors are `std::io::Error` with the call's errno; callers add the context. Linux 5.12 or later
+//! (mount_setattr) is required.
 
 mod allocator;
 mod bpf;

@@ -5,7 +5,8 @@ use std::os::fd::{AsRawFd, BorrowedFd};
 
 use nix::errno::Errno;
 
-/// Position of `tcpi_unacked` in `struct tcp_info`, in 32-bit words. For a listener, it is the length of the queue.
+/// Position of `tcpi_unacked` in `struct tcp_info`, in 32-bit words. For a listener, it is the
+/// length of the queue.
 const TCPI_UNACKED: usize = 6;
 
 /// The state of a socket's queue of connections that wait for `accept`.
@@ -13,7 +14,8 @@ const TCPI_UNACKED: usize = 6;
 pub struct ListenQueue {
     /// Number of connections in the queue.
     pub waiting: u32,
-    /// Number of packets that the socket has dropped, for example because the queue was full. The counter wraps.
+    /// Number of packets that the socket has dropped, for example because the queue was full. The
+    /// counter wraps.
     pub dropped: u32,
 }
 
@@ -37,7 +39,8 @@ fn read_option_words<const N: usize>(
 ) -> io::Result<[u32; N]> {
     let mut words = [0_u32; N];
     let mut bytes = size_of_val(&words) as libc::socklen_t;
-    // SAFETY: both pointers are valid during the call, and the kernel writes at most `bytes` bytes to `words`.
+    // SAFETY: both pointers are valid during the call, and the kernel writes at most `bytes` bytes
+    // to `words`.
     Errno::result(unsafe {
         libc::getsockopt(
             socket.as_raw_fd(),

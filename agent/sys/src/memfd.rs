@@ -10,15 +10,16 @@ use nix::fcntl::{FcntlArg, SealFlag, fcntl};
 use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::sys::stat::{Mode, fchmod};
 
-/// Creates a sealed memfd that contains `program`, to be run by [`execute`](crate::execute). Not even root can change
-/// it.
+/// Creates a sealed memfd that contains `program`, to be run by [`execute`](crate::execute). Not
+/// even root can change it.
 ///
-/// Other users can execute the file but not read it. The kernel makes a process that executes an unreadable file
-/// non-dumpable, so those users cannot attach to the process with ptrace, even right after the exec.
+/// Other users can execute the file but not read it. The kernel makes a process that executes an
+/// unreadable file non-dumpable, so those users cannot attach to the process with ptrace, even
+/// right after the exec.
 pub fn executable_memfd(name: &CStr, program: &[u8]) -> io::Result<OwnedFd> {
     let flags = MFdFlags::MFD_CLOEXEC | MFdFlags::MFD_ALLOW_SEALING;
-    // Pass `MFD_EXEC`, because since Linux 6.3 a memfd may be non-executable by default (`vm.memfd_noexec`). Older
-    // kernels reject this flag with EINVAL, so retry without it.
+    // Pass `MFD_EXEC`, because since Linux 6.3 a memfd may be non-executable by default
+    // (`vm.memfd_noexec`). Older kernels reject this flag with EINVAL, so retry without it.
     let executable = MFdFlags::from_bits_retain(libc::MFD_EXEC);
     let memfd = match memfd_create(name, flags | executable) {
         Err(Errno::EINVAL) => memfd_create(name, flags)?,
@@ -28,8 +29,8 @@ pub fn executable_memfd(name: &CStr, program: &[u8]) -> io::Result<OwnedFd> {
     write_and_seal(memfd, program)
 }
 
-/// Creates a sealed memfd that contains `bytes`. A process that receives the descriptor can rely on the size and
-/// content never changing.
+/// Creates a sealed memfd that contains `bytes`. A process that receives the descriptor can rely on
+/// the size and content never changing.
 pub fn sealed_memfd(name: &CStr, bytes: &[u8]) -> io::Result<OwnedFd> {
     let flags = MFdFlags::MFD_CLOEXEC | MFdFlags::MFD_ALLOW_SEALING;
     write_and_seal(memfd_create(name, flags)?, bytes)

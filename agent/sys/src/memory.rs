@@ -4,24 +4,26 @@ use std::io;
 use std::mem::MaybeUninit;
 use std::ptr;
 
-/// Stack size of the `mezzo-memory` child (the keeper), in units of 16 bytes. The child needs only a few frames.
+/// Stack size of the `mezzo-memory` child (the keeper), in units of 16 bytes. The child needs only
+/// a few frames.
 const STACK_UNITS: usize = 1024;
 
-/// Delays freeing this process's memory at exit, so that connected peers notice its death immediately.
+/// Delays freeing this process's memory at exit, so that connected peers notice its death
+/// immediately.
 ///
-/// The kernel frees a killed process's memory before it closes the process's sockets. Freeing takes 10 ms per GB with
-/// huge pages, and 150 ms per GB with small pages. This function starts a child named `mezzo-memory` (the keeper),
-/// which shares this process's memory but not its descriptors. The memory is then freed only when the child exits,
-/// which is after this process's descriptors are closed. Call this function once, before the process allocates much
-/// memory.
+/// The kernel frees a killed process's memory before it closes the process's sockets. Freeing takes
+/// 10 ms per GB with huge pages, and 150 ms per GB with small pages. This function starts a child
+/// named `mezzo-memory` (the keeper), which shares this process's memory but not its descriptors.
+/// The memory is then freed only when the child exits, which is after this process's descriptors
+/// are closed. Call this function once, before the process allocates much memory.
 pub fn free_memory_last() -> io::Result<()> {
     let mut ends = [0; 2];
     // SAFETY: the kernel writes two ints.
     if unsafe { libc::pipe2(ends.as_mut_ptr(), libc::O_CLOEXEC) } == -1 {
         return Err(io::Error::last_os_error());
     }
-    // The `mezzo-memory` child blocks reading this pipe, to which nothing is ever written. The write end closes when
-    // this process exits, and the child then reads end of file.
+    // The `mezzo-memory` child blocks reading this pipe, to which nothing is ever written. The
+    // write end closes when this process exits, and the child then reads end of file.
     let [read_fd, _write] = ends;
     // Leak the child's stack, because the child uses it as long as the address space exists.
     let stack = Box::leak(vec![0_u128; STACK_UNITS].into_boxed_slice());
@@ -30,10 +32,10 @@ pub fn free_memory_last() -> io::Result<()> {
     let mut old_mask = MaybeUninit::uninit();
     // JUSTIFICATION: no library creates a process that shares memory but not files.
     //
-    // SAFETY: the signal sets are written before they are read. The child runs `run_keeper` on its own stack, and
-    // its argument is an integer, not a real pointer. The child shares this thread's `errno`, so it makes only
-    // system calls that do not fail. It starts with all signals blocked; otherwise a signal sent to both
-    // processes would run its handler twice on the shared memory.
+    // SAFETY: the signal sets are written before they are read. The child runs `run_keeper` on its
+    // own stack, and its argument is an integer, not a real pointer. The child shares this thread's
+    // `errno`, so it makes only system calls that do not fail. It starts with all signals blocked;
+    // otherwise a signal sent to both processes would run its handler twice on the shared memory.
     unsafe {
         libc::sigfillset(signals.as_mut_ptr());
         libc::pthread_sigmask(libc::SIG_SETMASK, signals.as_ptr(), old_mask.as_mut_ptr());
@@ -50,12 +52,13 @@ pub fn free_memory_last() -> io::Result<()> {
     }
 }
 
-/// Runs in the `mezzo-memory` child: closes all descriptors except the pipe, and waits for end of file.
+/// Runs in the `mezzo-memory` child: closes all descriptors except the pipe, and waits for end of
+/// file.
 extern "C" fn run_keeper(read_fd: *mut libc::c_void) -> libc::c_int {
     let mut byte = 0_u8;
-    // SAFETY: the system calls get only integers, a static C string, and a byte on this stack. Closing descriptors here
-    // does not affect the Rust values that own them, because those belong to the parent, which has its own descriptor
-    // table.
+    // SAFETY: the system calls get only integers, a static C string, and a byte on this stack.
+    // Closing descriptors here does not affect the Rust values that own them, because those belong
+    // to the parent, which has its own descriptor table.
     unsafe {
         libc::syscall(libc::SYS_prctl, libc::PR_SET_NAME, c"mezzo-memory".as_ptr());
         if libc::syscall(libc::SYS_dup3, read_fd.addr(), 0, 0) != 0
@@ -90,8 +93,8 @@ mod tests {
                 is_keeper(&stat).is_some()
             })
         };
-        // Wait until the `mezzo-memory` child has only one descriptor left. Finding it by name is not enough, because
-        // it sets its name before it closes its descriptors.
+        // Wait until the `mezzo-memory` child has only one descriptor left. Finding it by name is
+        // not enough, because it sets its name before it closes its descriptors.
         let files = |keeper: &std::path::Path| {
             fs::read_dir(keeper.join("fd")).map_or(usize::MAX, |files| files.count())
         };
@@ -106,7 +109,8 @@ mod tests {
             status.split(' ').next().map(str::to_owned)
         };
         let keeper = keeper.display().to_string();
-        // Retry, because concurrent tests change the size of the address space between the two reads.
+        // Retry, because concurrent tests change the size of the address space between the two
+        // reads.
         while size(&keeper) != size("/proc/self") {}
     }
 }

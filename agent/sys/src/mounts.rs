@@ -35,7 +35,8 @@ pub fn copy_mount(directory: BorrowedFd<'_>) -> io::Result<OwnedFd> {
     unsafe { owned_fd(mount) }
 }
 
-/// Creates a detached tmpfs on which setuid programs gain no privileges. `options` are pairs of name and value; see tmpfs(5).
+/// Creates a detached tmpfs on which setuid programs gain no privileges. `options` are pairs of
+/// name and value; see tmpfs(5).
 pub fn create_tmpfs(options: &[(&CStr, &CStr)]) -> io::Result<OwnedFd> {
     // SAFETY: passes a C string and flags, and gets a new descriptor.
     let context =
@@ -43,7 +44,8 @@ pub fn create_tmpfs(options: &[(&CStr, &CStr)]) -> io::Result<OwnedFd> {
     let settings =
         options.iter().map(|(name, value)| (FSCONFIG_SET_STRING, name.as_ptr(), value.as_ptr()));
     for (command, name, value) in settings.chain([(FSCONFIG_CMD_CREATE, null(), null())]) {
-        // SAFETY: passes an open descriptor and two C strings. `FSCONFIG_CMD_CREATE` takes null pointers instead.
+        // SAFETY: passes an open descriptor and two C strings. `FSCONFIG_CMD_CREATE` takes null
+        // pointers instead.
         if unsafe {
             libc::syscall(libc::SYS_fsconfig, context.as_raw_fd(), command, name, value, 0)
         } != 0
@@ -72,8 +74,9 @@ pub fn attach_mount_at(mount: BorrowedFd<'_>, target: BorrowedFd<'_>) -> io::Res
     move_mount(mount, target.as_raw_fd(), c"", MOVE_MOUNT_T_EMPTY_PATH)
 }
 
-/// Attaches a detached mount from [`copy_mount`] at `/`, underneath the current root mount. Unmounting the current root
-/// then reveals the new mount. Fails with `EINVAL` on kernels without `MOVE_MOUNT_BENEATH` (before Linux 6.5).
+/// Attaches a detached mount from [`copy_mount`] at `/`, underneath the current root mount.
+/// Unmounting the current root then reveals the new mount. Fails with `EINVAL` on kernels without
+/// `MOVE_MOUNT_BENEATH` (before Linux 6.5).
 pub fn attach_beneath_root(mount: BorrowedFd<'_>) -> io::Result<()> {
     move_mount(mount, libc::AT_FDCWD, c"/", MOVE_MOUNT_BENEATH)
 }
@@ -131,8 +134,8 @@ pub fn forbid_only_at(mount: BorrowedFd<'_>, restriction: MountRestriction) -> i
     change_attributes(mount.as_raw_fd(), c"", libc::AT_EMPTY_PATH, restriction.attributes())
 }
 
-/// Makes an open mount and all mounts below it read-only and private. Otherwise a file system that the host mounts there
-/// later would appear in the mount, and would be writable.
+/// Makes an open mount and all mounts below it read-only and private. Otherwise a file system that
+/// the host mounts there later would appear in the mount, and would be writable.
 pub fn seal_read_only(mount: BorrowedFd<'_>) -> io::Result<()> {
     let attributes = libc::mount_attr {
         propagation: libc::MS_PRIVATE,
@@ -141,14 +144,16 @@ pub fn seal_read_only(mount: BorrowedFd<'_>) -> io::Result<()> {
     change_attributes(mount.as_raw_fd(), c"", libc::AT_EMPTY_PATH | AT_RECURSIVE, attributes)
 }
 
-/// Makes a detached bind mount from [`copy_mount`] writable, even if the original mount is read-only.
+/// Makes a detached bind mount from [`copy_mount`] writable, even if the original mount is
+/// read-only.
 pub fn allow_writing(mount: BorrowedFd<'_>) -> io::Result<()> {
     let attributes = libc::mount_attr { attr_clr: libc::MOUNT_ATTR_RDONLY, ..UNCHANGED };
     change_attributes(mount.as_raw_fd(), c"", libc::AT_EMPTY_PATH, attributes)
 }
 
-/// Makes a detached mount from [`copy_mount`] id-mapped: if a file's owner on disk is id N, its owner is also id N
-/// inside `user_namespace`. Fails with `EINVAL` if the file system does not support id-mapped mounts.
+/// Makes a detached mount from [`copy_mount`] id-mapped: if a file's owner on disk is id N, its
+/// owner is also id N inside `user_namespace`. Fails with `EINVAL` if the file system does not
+/// support id-mapped mounts.
 pub fn map_ids(mount: BorrowedFd<'_>, user_namespace: BorrowedFd<'_>) -> io::Result<()> {
     let userns_fd = u64::from(user_namespace.as_raw_fd().unsigned_abs());
     let attributes = libc::mount_attr { attr_set: libc::MOUNT_ATTR_IDMAP, userns_fd, ..UNCHANGED };
@@ -186,8 +191,8 @@ pub fn in_mount_namespace<T: Send>(
     std::thread::scope(|scope| {
         let builder = std::thread::Builder::new().name("enters-mounts".to_owned());
         let thread = builder.spawn_scoped(scope, || {
-            // Give this thread its own root and working directory. `setns` refuses to change the mount namespace of a
-            // thread that shares them with other threads.
+            // Give this thread its own root and working directory. `setns` refuses to change the
+            // mount namespace of a thread that shares them with other threads.
             //
             // SAFETY: takes no pointers; changes this thread only.
             let unshared = unsafe { libc::unshare(libc::CLONE_FS) } == 0;

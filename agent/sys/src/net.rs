@@ -5,8 +5,8 @@ use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
 
 use crate::descriptor::owned_fd;
 
-/// Creates a TCP socket in the network namespace of the process `pidfd`. The socket stays in that namespace when used
-/// from any thread.
+/// Creates a TCP socket in the network namespace of the process `pidfd`. The socket stays in that
+/// namespace when used from any thread.
 ///
 /// A temporary thread enters the namespace, so other threads are unaffected. Blocks briefly.
 pub fn tcp_socket_in_namespace(pidfd: BorrowedFd<'_>, ipv6: bool) -> io::Result<OwnedFd> {
@@ -32,7 +32,8 @@ pub fn tcp_socket_in_namespace(pidfd: BorrowedFd<'_>, ipv6: bool) -> io::Result<
     })
 }
 
-/// Makes the kernel compute the checksums of the packets that `interface` sends, like `ethtool -K INTERFACE tx off`.
+/// Makes the kernel compute the checksums of the packets that `interface` sends, like
+/// `ethtool -K INTERFACE tx off`.
 pub fn disable_checksum_offload(interface: &str) -> io::Result<()> {
     const ETHTOOL_STXCSUM: u32 = 0x17;
     let socket = std::os::unix::net::UnixDatagram::unbound()?;
@@ -43,7 +44,8 @@ pub fn disable_checksum_offload(interface: &str) -> io::Result<()> {
     for (target, byte) in request.ifr_name[..libc::IFNAMSIZ - 1].iter_mut().zip(interface.bytes()) {
         *target = byte as libc::c_char;
     }
-    // SAFETY: this request accesses one `ifreq`, whose name ends with a zero byte, and the two numbers that it points to.
+    // SAFETY: this request accesses one `ifreq`, whose name ends with a zero byte, and the two
+    // numbers that it points to.
     let result = unsafe { libc::ioctl(socket.as_raw_fd(), libc::SIOCETHTOOL, &raw mut request) };
     if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }

@@ -10,28 +10,33 @@ use nix::sched::{CloneFlags, setns};
 
 use crate::fork::{KeptFds, Parent, check_threads, copy_process};
 
-/// The namespaces to enter. Entering a namespace that the caller already shares with the target has no effect.
+/// The namespaces to enter. Entering a namespace that the caller already shares with the target has
+/// no effect.
 const NAMESPACES: libc::c_int = libc::CLONE_NEWNS
     | libc::CLONE_NEWIPC
     | libc::CLONE_NEWUTS
     | libc::CLONE_NEWNET
     | libc::CLONE_NEWCGROUP;
 
-/// Starts a process in the namespaces of the process `pidfd`. The new process runs `child` and exits with its result.
-/// Its PID namespace is the namespace in which the process `pidfd` creates its children.
+/// Starts a process in the namespaces of the process `pidfd`. The new process runs `child` and
+/// exits with its result. Its PID namespace is the namespace in which the process `pidfd` creates
+/// its children.
 ///
-/// This function also moves the caller into those namespaces, except for the PID namespace, and changes the caller's
-/// working directory to `/`. Therefore call it only from a temporary forked process that exits afterwards.
+/// This function also moves the caller into those namespaces, except for the PID namespace, and
+/// changes the caller's working directory to `/`. Therefore call it only from a temporary forked
+/// process that exits afterwards.
 ///
-/// The new process is a child of the caller's parent. The returned pid is valid in that parent's PID namespace.
-/// A [rootless](crate::is_rootless) caller has no namespaces to enter.
+/// The new process is a child of the caller's parent. The returned pid is valid in that parent's
+/// PID namespace. A [rootless](crate::is_rootless) caller has no namespaces to enter.
 pub fn fork_into_namespaces(pidfd: BorrowedFd<'_>, child: impl FnOnce() -> i32) -> io::Result<i32> {
-    // Count the threads before `setns`. Afterwards `/proc` is the container's, which does not show this process.
+    // Count the threads before `setns`. Afterwards `/proc` is the container's, which does not show
+    // this process.
     check_threads()?;
     if crate::is_rootless() {
         return copy_process(Parent::CallersParent, CloneFlags::empty(), KeptFds::all(), child);
     }
-    // If the pid has been reused, this opens the wrong namespace, but `setns` with the pidfd then fails.
+    // If the pid has been reused, this opens the wrong namespace, but `setns` with the pidfd then
+    // fails.
     let pid_namespace = File::open(proc_directory(pidfd)?.join("ns/pid_for_children"));
     // SAFETY: takes no pointers. This process has one thread (checked), as mount namespaces demand.
     if unsafe { libc::setns(pidfd.as_raw_fd(), NAMESPACES) } != 0 {
@@ -44,7 +49,8 @@ pub fn fork_into_namespaces(pidfd: BorrowedFd<'_>, child: impl FnOnce() -> i32) 
 /// Returns the directory in `/proc` of the process that `pidfd` refers to.
 pub fn proc_directory(pidfd: BorrowedFd<'_>) -> io::Result<PathBuf> {
     let info = std::fs::read_to_string(format!("/proc/self/fdinfo/{}", pidfd.as_raw_fd()))?;
-    // For a process that has ended, the kernel shows the pid -1, which fails to parse and so results in `ESRCH`.
+    // For a process that has ended, the kernel shows the pid -1, which fails to parse and so
+    // results in `ESRCH`.
     let pid = info.lines().find_map(|line| line.strip_prefix("Pid:")?.trim().parse::<u32>().ok());
     pid.map(|pid| PathBuf::from(format!("/proc/{pid}"))).ok_or_else(|| Errno::ESRCH.into())
 }

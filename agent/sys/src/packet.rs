@@ -7,8 +7,8 @@ use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
 /// Maximum number of descriptors per packet.
 pub const MAX_DESCRIPTORS: usize = 32;
 
-/// Size of the `sendmsg` and `recvmsg` control buffer, which must hold [`MAX_DESCRIPTORS`] descriptors. The buffer
-/// consists of `u64` words, so that it is aligned for `cmsghdr`.
+/// Size of the `sendmsg` and `recvmsg` control buffer, which must hold [`MAX_DESCRIPTORS`]
+/// descriptors. The buffer consists of `u64` words, so that it is aligned for `cmsghdr`.
 const CONTROL_WORDS: usize = 32;
 const _: () = assert!(
     // SAFETY: `CMSG_SPACE` only computes a size.
@@ -19,7 +19,8 @@ const _: () = assert!(
 /// A received packet.
 #[derive(Debug)]
 pub struct Packet {
-    /// Number of bytes received. If this is zero and no descriptors arrived, the peer has closed the connection.
+    /// Number of bytes received. If this is zero and no descriptors arrived, the peer has closed
+    /// the connection.
     pub length: usize,
     /// The file descriptors that arrived with the packet. They are close-on-exec.
     pub descriptors: Vec<OwnedFd>,
@@ -27,8 +28,8 @@ pub struct Packet {
     pub truncated: bool,
 }
 
-/// Sends one packet. Returns `WouldBlock` if `wait` is false and the buffer is full. A closed peer causes `BrokenPipe`,
-/// never SIGPIPE.
+/// Sends one packet. Returns `WouldBlock` if `wait` is false and the buffer is full. A closed peer
+/// causes `BrokenPipe`, never SIGPIPE.
 pub fn send_packet(
     socket: BorrowedFd<'_>,
     bytes: &[u8],
@@ -53,8 +54,8 @@ pub fn send_packet(
     let payload_len = size_of_val(descriptors);
     if payload_len > 0 {
         header.msg_control = control.as_mut_ptr().cast();
-        // SAFETY: the control buffer is aligned, zeroed, and large enough by the assertion above. So the first header
-        // lies within the buffer, with room for the descriptor numbers.
+        // SAFETY: the control buffer is aligned, zeroed, and large enough by the assertion above.
+        // So the first header lies within the buffer, with room for the descriptor numbers.
         unsafe {
             header.msg_controllen = libc::CMSG_SPACE(payload_len as u32) as _;
             let message = libc::CMSG_FIRSTHDR(&raw const header);
@@ -81,7 +82,8 @@ pub fn send_packet(
     }
 }
 
-/// Receives one packet into `buffer`. Returns `WouldBlock` if `wait` is false and no packet is pending.
+/// Receives one packet into `buffer`. Returns `WouldBlock` if `wait` is false and no packet is
+/// pending.
 pub fn receive_packet(socket: BorrowedFd<'_>, buffer: &mut [u8], wait: bool) -> io::Result<Packet> {
     let mut control = [0u64; CONTROL_WORDS];
     let mut part = libc::iovec { iov_base: buffer.as_mut_ptr().cast(), iov_len: buffer.len() };
@@ -104,9 +106,9 @@ pub fn receive_packet(socket: BorrowedFd<'_>, buffer: &mut [u8], wait: bool) -> 
         }
     };
     let mut descriptors = Vec::new();
-    // SAFETY: the kernel has filled `control` up to `msg_controllen`, and the `CMSG_*` macros stay within that length,
-    // even if the data was truncated. Each received descriptor is new and has no other owner. The loop takes ownership
-    // of all of them, so that none leaks.
+    // SAFETY: the kernel has filled `control` up to `msg_controllen`, and the `CMSG_*` macros stay
+    // within that length, even if the data was truncated. Each received descriptor is new and has
+    // no other owner. The loop takes ownership of all of them, so that none leaks.
     unsafe {
         let mut message = libc::CMSG_FIRSTHDR(&raw const header);
         while !message.is_null() {
@@ -123,8 +125,8 @@ pub fn receive_packet(socket: BorrowedFd<'_>, buffer: &mut [u8], wait: bool) -> 
         }
     }
     let kernel_truncated = header.msg_flags & (libc::MSG_TRUNC | libc::MSG_CTRUNC) != 0;
-    // Check the count as well as `MSG_CTRUNC`: the control buffer has room for more than `MAX_DESCRIPTORS` descriptors,
-    // so the kernel does not flag every excess.
+    // Check the count as well as `MSG_CTRUNC`: the control buffer has room for more than
+    // `MAX_DESCRIPTORS` descriptors, so the kernel does not flag every excess.
     let truncated = kernel_truncated || descriptors.len() > MAX_DESCRIPTORS;
     Ok(Packet { length, descriptors, truncated })
 }

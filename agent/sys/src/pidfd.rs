@@ -8,7 +8,8 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use crate::descriptor::owned_fd;
 use crate::process::start_time;
 
-/// A descriptor of a process, child or not. It becomes readable (poll, epoll) when the process ends.
+/// A descriptor of a process, child or not. It becomes readable (poll, epoll) when the process
+/// ends.
 #[derive(Debug)]
 pub struct PidFd(OwnedFd);
 
@@ -17,12 +18,13 @@ impl PidFd {
     pub fn open(pid: i32) -> io::Result<PidFd> {
         // SAFETY: takes no pointers.
         let number = unsafe { libc::syscall(libc::SYS_pidfd_open, pid, 0) };
-        // SAFETY: pidfd_open has just created this descriptor (close-on-exec), so it has no other owner.
+        // SAFETY: pidfd_open has just created this descriptor (close-on-exec), so it has no other
+        // owner.
         unsafe { owned_fd(number) }.map(PidFd)
     }
 
-    /// Opens the process with this pid and start time. Returns `None` if there is no such process. A process that has
-    /// exited but has not been reaped (a zombie) can still be opened.
+    /// Opens the process with this pid and start time. Returns `None` if there is no such process.
+    /// A process that has exited but has not been reaped (a zombie) can still be opened.
     pub fn open_started(pid: i32, start_time_ticks: u64) -> io::Result<Option<PidFd>> {
         let pidfd = match PidFd::open(pid) {
             Err(error) if error.raw_os_error() == Some(libc::ESRCH) => return Ok(None),

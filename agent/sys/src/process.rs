@@ -6,13 +6,14 @@ use std::os::unix::fs::MetadataExt;
 
 /// Returns the number of threads of this process.
 pub fn threads() -> io::Result<u64> {
-    // The link count of `/proc/self/task` is two plus the number of threads. Reading it is cheaper than listing the
-    // directory.
+    // The link count of `/proc/self/task` is two plus the number of threads. Reading it is cheaper
+    // than listing the directory.
     Ok(fs::metadata("/proc/self/task")?.nlink().saturating_sub(2))
 }
 
-/// Returns a process's start time in clock ticks since boot (field 22 of `/proc/<pid>/stat`). Boot id, pid and start
-/// time identify a process uniquely. Fails with `NotFound` if the process does not exist.
+/// Returns a process's start time in clock ticks since boot (field 22 of `/proc/<pid>/stat`). Boot
+/// id, pid and start time identify a process uniquely. Fails with `NotFound` if the process does
+/// not exist.
 pub fn start_time(pid: i32) -> io::Result<u64> {
     // One read is enough, because the start time field lies within the first 1024 bytes.
     let mut line = [0; 1024];
@@ -34,8 +35,8 @@ pub fn start_time(pid: i32) -> io::Result<u64> {
     })
 }
 
-/// Extracts the start time from `/proc/<pid>/stat`. The second field is the program's name in parentheses, which may itself
-/// contain any byte.
+/// Extracts the start time from `/proc/<pid>/stat`. The second field is the program's name in
+/// parentheses, which may itself contain any byte.
 fn parse_start_time(stat: &[u8]) -> Option<u64> {
     let name_end = stat.iter().rposition(|&byte| byte == b')')?;
     let rest = std::str::from_utf8(stat.get(name_end + 1..)?).ok()?;
@@ -69,8 +70,8 @@ pub fn reap() -> io::Result<Option<(i32, i32)>> {
 
 /// Ends this process at once with `code`: no exit handlers, no destructors of statics.
 ///
-/// Use it if other threads may still be inside a C++ library, whose statics the exit handlers would destroy. User-space
-/// buffers are not flushed.
+/// Use it if other threads may still be inside a C++ library, whose statics the exit handlers would
+/// destroy. User-space buffers are not flushed.
 pub fn exit_at_once(code: u8) -> ! {
     // SAFETY: `_exit` takes no pointers, does not return, and runs no code of this process.
     unsafe { libc::_exit(i32::from(code)) }
@@ -85,8 +86,8 @@ pub fn monotonic() -> std::time::Duration {
     std::time::Duration::new(seconds, u32::try_from(now.tv_nsec).unwrap_or_default())
 }
 
-/// Returns whether this process runs without root, as the agent and the launcher of an ordinary user's `mezzo dev` do.
-/// Their containers have neither cgroups nor namespaces.
+/// Returns whether this process runs without root, as the agent and the launcher of an ordinary
+/// user's `mezzo dev` do. Their containers have neither cgroups nor namespaces.
 pub fn is_rootless() -> bool {
     !nix::unistd::geteuid().is_root()
 }

@@ -7,8 +7,8 @@ use std::os::fd::{AsFd, AsRawFd};
 pub fn clear_protection(file: impl AsFd) -> io::Result<bool> {
     let fd = file.as_fd().as_raw_fd();
     let mut flags: libc::c_int = 0;
-    // SAFETY: the descriptor is open, and the kernel writes one int. The ioctl number declares a `long` argument, but
-    // every file system writes only 32 bits.
+    // SAFETY: the descriptor is open, and the kernel writes one int. The ioctl number declares a
+    // `long` argument, but every file system writes only 32 bits.
     if unsafe { libc::ioctl(fd, libc::FS_IOC_GETFLAGS, &raw mut flags) } != 0 {
         return Err(io::Error::last_os_error());
     }

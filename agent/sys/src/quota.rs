@@ -1,4 +1,5 @@
-//! Project quotas (quotactl(2)) and the project ids of files (ioctl_xfs_fsgetxattr(2)), on ext4 and XFS.
+//! Project quotas (quotactl(2)) and the project ids of files (ioctl_xfs_fsgetxattr(2)), on ext4 and
+//! XFS.
 //!
 //! The quota calls take any descriptor of the file system, and need Linux 5.14.
 
@@ -109,7 +110,8 @@ pub fn project_id(file: impl AsFd) -> io::Result<u32> {
     Ok(attributes(file)?.project)
 }
 
-/// Moves a file or directory into project `id`. With `inherit`, new files in the directory get that project too.
+/// Moves a file or directory into project `id`. With `inherit`, new files in the directory get that
+/// project too.
 pub fn set_project_id(file: impl AsFd, id: u32, inherit: bool) -> io::Result<()> {
     let mut attributes = FileAttributes { project: id, ..attributes(&file)? };
     if inherit {
@@ -137,7 +139,8 @@ unsafe fn quotactl<T>(
     data: &mut T,
 ) -> Result<(), Errno> {
     let (fd, command) = (file_system.as_fd().as_raw_fd(), command << 8 | PRJQUOTA);
-    // SAFETY: the descriptor is open, and the kernel accesses only one `T`, as the caller guarantees.
+    // SAFETY: the descriptor is open, and the kernel accesses only one `T`, as the caller
+    // guarantees.
     let result =
         unsafe { libc::syscall(libc::SYS_quotactl_fd, fd, command, id, std::ptr::from_mut(data)) };
     Errno::result(result).map(drop)

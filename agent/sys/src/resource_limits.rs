@@ -1,5 +1,5 @@
-//! Resource limits (setrlimit(2)), identified by the kernel's `RLIMIT_…` numbers. Requests to the launcher use the same
-//! numbers. `u64::MAX` means unlimited.
+//! Resource limits (setrlimit(2)), identified by the kernel's `RLIMIT_…` numbers. Requests to the
+//! launcher use the same numbers. `u64::MAX` means unlimited.
 
 use std::io;
 

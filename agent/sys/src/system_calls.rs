@@ -5,8 +5,8 @@ use std::io;
 /// Size of one BPF instruction in bytes.
 const INSTRUCTION_BYTES: usize = size_of::<libc::sock_filter>();
 
-/// Permanently installs `program`, classic BPF in the kernel's memory layout, as a seccomp filter for this thread and
-/// its descendants. Needs `CAP_SYS_ADMIN`.
+/// Permanently installs `program`, classic BPF in the kernel's memory layout, as a seccomp filter
+/// for this thread and its descendants. Needs `CAP_SYS_ADMIN`.
 pub fn filter_system_calls(program: &[u8]) -> io::Result<()> {
     let instruction = |bytes: &[u8]| {
         let [code0, code1, jt, jf, k0, k1, k2, k3] =
@@ -20,7 +20,8 @@ pub fn filter_system_calls(program: &[u8]) -> io::Result<()> {
     let mut instructions = instructions.ok_or_else(invalid_program)?;
     let len = instructions.len().try_into().map_err(|_| invalid_program())?;
     let program = libc::sock_fprog { len, filter: instructions.as_mut_ptr() };
-    // Without this flag, older kernels enable a Spectre mitigation (SSBD) that slows down every filtered process.
+    // Without this flag, older kernels enable a Spectre mitigation (SSBD) that slows down every
+    // filtered process.
     let flags = libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW;
     // SAFETY: the kernel reads `len` instructions, and checks them.
     let result = unsafe {

@@ -1,5 +1,6 @@
-//! Writeback of a file's dirty pages; see sync_file_range(2). Unlike fdatasync(2), these calls neither commit the
-//! journal nor flush the disk's cache. So they are cheap, but the data may not survive a power loss.
+//! Writeback of a file's dirty pages; see sync_file_range(2). Unlike fdatasync(2), these calls
+//! neither commit the journal nor flush the disk's cache. So they are cheap, but the data may not
+//! survive a power loss.
 
 use std::io;
 use std::os::fd::{AsFd, AsRawFd};

@@ -23,8 +23,8 @@ pub fn set_xattr(file: impl AsFd, name: &CStr, value: &[u8]) -> io::Result<()> {
     if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
-/// Reads an extended attribute of an open file; `None` if it is unset. Fails with ERANGE if the value is longer than
-/// 256 bytes.
+/// Reads an extended attribute of an open file; `None` if it is unset. Fails with ERANGE if the
+/// value is longer than 256 bytes.
 pub fn get_xattr(file: impl AsFd, name: &CStr) -> io::Result<Option<Vec<u8>>> {
     let mut value = vec![0u8; VALUE_MAX];
     // SAFETY: both pointers are valid for the call, the second for `value.len()` bytes that it may

@@ -1,5 +1,5 @@
-//! The allocator's baseline: a minimal DRF allocator with three numbers per agent and one heap of framework
-//! shares. It has no roles, filters, reservations or resource names.
+//! The allocator's baseline: a minimal DRF allocator with three numbers per agent and one heap of
+//! framework shares. It has no roles, filters, reservations or resource names.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;

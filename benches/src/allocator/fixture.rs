@@ -47,14 +47,15 @@ impl Fixture {
         }
     }
 
-    /// Resets an agent in the allocator: afterwards it has the resources `total`, and none of them are allocated.
+    /// Resets an agent in the allocator: afterwards it has the resources `total`, and none of them
+    /// are allocated.
     pub fn reset_agent(&mut self, agent: &AgentId, total: Resources) {
         let options = AgentOptions::default();
         self.allocator.add_agent(self.now, agent, total, BTreeMap::new(), options);
     }
 
-    /// Calls the allocator until it has no pending work, and returns the offers and the time spent. Advances the
-    /// virtual clock to each allocator timeout instead of waiting for it.
+    /// Calls the allocator until it has no pending work, and returns the offers and the time spent.
+    /// Advances the virtual clock to each allocator timeout instead of waiting for it.
     pub fn cycle(&mut self) -> (Vec<Allocation>, Duration) {
         let (mut all_offers, mut time) = (Vec::new(), Duration::ZERO);
         loop {
@@ -69,7 +70,8 @@ impl Fixture {
         }
     }
 
-    /// Calls the allocator once, without advancing the virtual clock. Returns the offers and the time spent.
+    /// Calls the allocator once, without advancing the virtual clock. Returns the offers and the
+    /// time spent.
     pub fn cycle_now(&mut self) -> (Vec<Allocation>, Duration) {
         let begin = Instant::now();
         let offers = self.allocator.allocate(self.now);
@@ -80,13 +82,14 @@ impl Fixture {
         self.now = self.now.advanced(duration);
     }
 
-    /// Marks the resources of `task` as allocated to the task's framework, without an offer. The resources must be
-    /// free.
+    /// Marks the resources of `task` as allocated to the task's framework, without an offer. The
+    /// resources must be free.
     pub fn charge(&mut self, task: &Allocation) {
         self.allocator.charge(&task.framework, &task.agent, &task.resources);
     }
 
-    /// Returns the resources of `offers` to the allocator, with a decline filter if `refuse` is set.
+    /// Returns the resources of `offers` to the allocator, with a decline filter if `refuse` is
+    /// set.
     pub fn decline(&mut self, offers: &[Allocation], refuse: Option<Duration>) {
         for Allocation { framework, agent, resources, .. } in offers {
             self.allocator.recover(self.now, framework, agent, resources, refuse);
@@ -98,8 +101,8 @@ impl Fixture {
     }
 }
 
-/// Time horizon of `Fixture::cycle`. It does not advance the virtual clock to an allocator timeout that is further away
-/// than this, such as the expiry of a long decline filter.
+/// Time horizon of `Fixture::cycle`. It does not advance the virtual clock to an allocator timeout
+/// that is further away than this, such as the expiry of a long decline filter.
 const HORIZON_NS: u64 = 60_000_000_000;
 
 pub fn machine() -> Result<Resources> {

@@ -1,5 +1,5 @@
-//! Draws `docs/internals/allocator-growth.svg`, which plots two times against cluster size: an allocation cycle that offers all
-//! agents, and the allocator's reaction to the end of one task.
+//! Draws `docs/internals/allocator-growth.svg`, which plots two times against cluster size: an
+//! allocation cycle that offers all agents, and the allocator's reaction to the end of one task.
 
 use std::time::Instant;
 
@@ -11,8 +11,8 @@ use super::fixture::{Fixture, machine};
 use super::plot::{self, Line};
 use crate::result::{Times, median};
 
-/// Number of agents while the plot varies the number of frameworks or roles. Likewise, `FRAMEWORKS` is the number of
-/// frameworks while the plot varies the number of agents.
+/// Number of agents while the plot varies the number of frameworks or roles. Likewise, `FRAMEWORKS`
+/// is the number of frameworks while the plot varies the number of agents.
 const AGENTS: usize = 5_000;
 const FRAMEWORKS: usize = 500;
 const SIZES: [usize; 7] = [50, 200, 800, 3_200, 12_800, 25_600, 51_200];
@@ -46,8 +46,8 @@ pub fn draw() -> Result<()> {
     )
 }
 
-/// Returns two times in microseconds: the time of an allocation cycle that offers all agents, and the time from the end
-/// of a task until its resources are offered.
+/// Returns two times in microseconds: the time of an allocation cycle that offers all agents, and
+/// the time from the end of a task until its resources are offered.
 fn measure([agents, frameworks, roles]: [usize; 3]) -> Result<(f64, f64)> {
     let machine = machine()?;
     let mut fixture = Fixture::new(frameworks, |index| format!("role{}", index % roles));
@@ -79,8 +79,8 @@ fn measure([agents, frameworks, roles]: [usize; 3]) -> Result<(f64, f64)> {
             "expected one offer after a task ended, got {}",
             new_offers.len()
         );
-        // Give the resources back to the task's original framework, because a later iteration may end the same task
-        // again.
+        // Give the resources back to the task's original framework, because a later iteration may
+        // end the same task again.
         fixture.decline(&new_offers, None);
         fixture.charge(&task);
     }

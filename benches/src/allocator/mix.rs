@@ -1,4 +1,5 @@
-//! Simulates four frameworks with different workloads on one cluster: `docs/internals/allocator-mix.svg`.
+//! Simulates four frameworks with different workloads on one cluster:
+//! `docs/internals/allocator-mix.svg`.
 //!
 //! The workloads follow the Mesos paper (Hindman et al., NSDI 2011, §6.1): many small Hadoop jobs,
 //! a few large Hadoop jobs, Spark bursts and fixed-size MPI jobs, on 96 four-core machines. Each
@@ -78,8 +79,8 @@ impl Queue {
     }
 }
 
-/// Simulates dynamic sharing of the cluster. Each framework launches its waiting tasks on the offers it receives, and
-/// declines the resources that it does not need.
+/// Simulates dynamic sharing of the cluster. Each framework launches its waiting tasks on the
+/// offers it receives, and declines the resources that it does not need.
 fn simulate_sharing(lines: &mut [Line]) -> Result<Outcome> {
     let mut fixture = Fixture::new(NAMES.len(), |framework| format!("role{framework}"));
     let machine = Resources::parse(&format!("cpus:{CORES};mem:{}", CORES * 1024), "*")?;

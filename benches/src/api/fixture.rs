@@ -12,7 +12,8 @@ use crate::simulators::{self, LARGE_PAGES, SimulatorOptions, Simulators};
 pub struct Fixture {
     cluster: Cluster,
     simulators: Option<Simulators>,
-    /// Resident memory of the master right after its start, before any agent or framework has connected.
+    /// Resident memory of the master right after its start, before any agent or framework has
+    /// connected.
     pub empty_kib: f64,
     /// Extra flags for the agents, such as their certificates.
     agent_flags: Vec<String>,
@@ -24,7 +25,8 @@ impl Fixture {
         Fixture::start_with(Vec::new(), Vec::new())
     }
 
-    /// Starts a master with the extra flags `master_flags`. `agent_flags` is saved for `start_agents`.
+    /// Starts a master with the extra flags `master_flags`. `agent_flags` is saved for
+    /// `start_agents`.
     pub fn start_with(master_flags: Vec<String>, agent_flags: Vec<String>) -> Result<Fixture> {
         Fixture::start_program(&binary("mezzo")?, master_flags, agent_flags)
     }

@@ -18,8 +18,8 @@ pub struct Size {
     pub tasks: usize,
 }
 
-/// The agent flag for the unsecured cluster. It enables the isolators that limit and measure resource use, but not
-/// those for confinement and seccomp.
+/// The agent flag for the unsecured cluster. It enables the isolators that limit and measure
+/// resource use, but not those for confinement and seccomp.
 const LIMITS_ONLY: &str = "--isolation=cpu,memory,pids,namespaces,ports,devices";
 const AGENT_RESOURCES: &str = "cpus:4000;mem:4096000;disk:4000000";
 

@@ -92,7 +92,8 @@ fn exchange(address: &str, request: &str, mut on_body: impl FnMut(&[u8])) -> Res
     Ok(Timings { first_byte, total: begin.elapsed(), bytes })
 }
 
-/// Measures the baseline: the time to send `bytes` between two threads over loopback, after a one-byte request.
+/// Measures the baseline: the time to send `bytes` between two threads over loopback, after a
+/// one-byte request.
 pub fn loopback_baseline(bytes: usize) -> Result<Duration> {
     let listener = TcpListener::bind("127.0.0.1:0").context("cannot listen on a loopback port")?;
     let address =

@@ -29,7 +29,8 @@ pub enum TaskDuration {
     Forever,
     /// Tasks end immediately.
     Zero,
-    /// Normally distributed, with this mean in seconds. The standard deviation is a third of the mean.
+    /// Normally distributed, with this mean in seconds. The standard deviation is a third of the
+    /// mean.
     Normal(f64),
 }
 
@@ -60,8 +61,8 @@ struct Shared {
 pub struct Load {
     shared: Arc<Shared>,
     counts: watch::Receiver<Counts>,
-    /// Holds one permit for each task that is still to be launched. A framework that has an offer takes a permit for
-    /// each task that it launches.
+    /// Holds one permit for each task that is still to be launched. A framework that has an offer
+    /// takes a permit for each task that it launches.
     pending_launches: Arc<Semaphore>,
     stop: watch::Sender<bool>,
     workers: JoinSet<Result<()>>,
@@ -91,8 +92,9 @@ struct Worker {
 }
 
 impl Load {
-    /// Subscribes the frameworks without launching anything. Call this before agents register. These frameworks keep
-    /// unused offers, so the first one to subscribe would otherwise be offered the whole cluster and starve the rest.
+    /// Subscribes the frameworks without launching anything. Call this before agents register.
+    /// These frameworks keep unused offers, so the first one to subscribe would otherwise be
+    /// offered the whole cluster and starve the rest.
     pub async fn subscribe(
         master: &str,
         frameworks: usize,
@@ -269,9 +271,9 @@ impl Worker {
         Ok(())
     }
 
-    /// Launches one task on the oldest offer, together with any other requested tasks that fit. The semaphore
-    /// `pending_launches` has one permit for each requested task. The caller has already taken the first task's
-    /// permit.
+    /// Launches one task on the oldest offer, together with any other requested tasks that fit. The
+    /// semaphore `pending_launches` has one permit for each requested task. The caller has already
+    /// taken the first task's permit.
     fn launch_on_next_offer(&mut self) {
         let Some(offer) = self.offers.pop_front() else {
             return self.pending_launches.add_permits(1);
@@ -297,8 +299,8 @@ impl Worker {
         let launched_task = |run_time| LaunchedTask { accepted, run_time, running: false };
         self.tasks.extend(ids.into_iter().map(|(id, run_time)| (id, launched_task(run_time))));
         let calls = self.calls.clone();
-        // If `task_infos` is empty, this call declines the offer. The master offers the agent's resources again
-        // when more of them are free.
+        // If `task_infos` is empty, this call declines the offer. The master offers the agent's
+        // resources again when more of them are free.
         self.launch_calls.push(Box::pin(async move { calls.launch(&offer, task_infos).await }));
     }
 

@@ -34,14 +34,14 @@ pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
 async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
     let mut load = Load::subscribe(fixture.address(), FRAMEWORKS, TaskDuration::Zero).await?;
     fixture.start_agents(size.agents, "cpus:16;mem:16384")?;
-    // Warm up with an unmeasured batch of tasks. It fills the master's history of completed tasks, so the size of the
-    // state stays the same during the measurements.
+    // Warm up with an unmeasured batch of tasks. It fills the master's history of completed tasks,
+    // so the size of the state stays the same during the measurements.
     run_batch(&mut load, size.tasks).await?;
     let mut rows = Vec::new();
     for (name, pause, goal, description) in [
         ("api/pollers", SLOW_POLL_INTERVAL, Some(Goal::AtMost(1.05)), "each polling once a second"),
-        // This measurement has no target value. Clients that poll without a pause compete with launches for CPU,
-        // however cheap a response is.
+        // This measurement has no target value. Clients that poll without a pause compete with
+        // launches for CPU, however cheap a response is.
         ("api/pollers-eager", Duration::ZERO, None, "each polling without a pause"),
     ] {
         eprintln!("  {} pollers, {description}", size.pollers);

@@ -20,7 +20,8 @@ pub struct Size {
     pub agents: u32,
     pub frameworks: usize,
     pub launches_per_second: u32,
-    /// A lower launch rate that does not saturate the machine. The benchmark measures this rate first.
+    /// A lower launch rate that does not saturate the machine. The benchmark measures this rate
+    /// first.
     pub light_load_per_second: u32,
     /// Mean run time of a task. The standard deviation is a third of the mean.
     pub mean_s: f64,
@@ -30,8 +31,8 @@ pub struct Size {
 
 /// Number of frameworks that subscribe under load and run one task each.
 const NEW_FRAMEWORKS: u32 = 5;
-/// Run time of the one task that each of the `NEW_FRAMEWORKS` frameworks launches. The value is from the
-/// Mesos paper. The benchmark caps it at a quarter of the measurement's duration.
+/// Run time of the one task that each of the `NEW_FRAMEWORKS` frameworks launches. The value is
+/// from the Mesos paper. The benchmark caps it at a quarter of the measurement's duration.
 const NEW_FRAMEWORK_RUN_TIME: Duration = Duration::from_secs(10);
 const TIMEOUT: Duration = Duration::from_secs(120);
 const MIB: f64 = 1024.0;
@@ -286,8 +287,9 @@ async fn run_new_framework(master: String, wait: Duration, run_time: Duration) -
                     let task_info = OfferCapacity::of(&offer).fit(&task).filter(|_| !launched);
                     if task_info.is_some() {
                         launched = true;
-                        // This framework needs no more offers, so suppress them. It has the smallest share of the
-                        // cluster, so the allocator would otherwise offer it all freed resources.
+                        // This framework needs no more offers, so suppress them. It has the
+                        // smallest share of the cluster, so the allocator would otherwise offer it
+                        // all freed resources.
                         calls.suppress(Vec::new()).await?;
                     }
                     calls.launch(&offer, task_info.into_iter().collect()).await?;

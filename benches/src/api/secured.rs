@@ -20,7 +20,8 @@ pub struct Size {
     pub rounds: usize,
     /// Number of tasks per round.
     pub tasks: usize,
-    /// Number of API calls in each of a round's two series: with a new connection per call, and on a single connection.
+    /// Number of API calls in each of a round's two series: with a new connection per call, and on
+    /// a single connection.
     pub calls: usize,
 }
 
@@ -38,7 +39,8 @@ const ACLS: &str = r#"{
     "view_roles": [{"principals": {"values": ["bench"]}, "roles": {"type": "ANY"}}]
 }"#;
 
-/// One of the two compared masters (open or secured), with the credentials and the load generator for that master.
+/// One of the two compared masters (open or secured), with the credentials and the load generator
+/// for that master.
 struct Side {
     fixture: Fixture,
     identity: Identity,
@@ -60,8 +62,8 @@ impl Side {
         Ok(Master::connect_as(identity, Transport::Grpc, self.fixture.address()).await?)
     }
 
-    /// Makes `calls` API calls with a new connection for each, then `calls` API calls on a single connection. Returns
-    /// the seconds that each series took.
+    /// Makes `calls` API calls with a new connection for each, then `calls` API calls on a single
+    /// connection. Returns the seconds that each series took.
     async fn time_calls(&self, calls: usize) -> Result<[f64; 2]> {
         let begin = Instant::now();
         for _ in 0..calls {

@@ -48,7 +48,8 @@ async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measuremen
     load.request_tasks(usize::try_from(tasks)?);
     load.wait_until("all tasks to run", |counts| counts.started >= tasks).await?;
     let (master, simulators) = (fixture.master_pid()?, fixture.simulators_pid()?);
-    // Measure memory before requesting the state, because building the responses grows the master's heap.
+    // Measure memory before requesting the state, because building the responses grows the master's
+    // heap.
     let memory = [counters::resident_kib(master)?, counters::resident_kib(simulators)?];
     eprintln!("  reads");
     let address = fixture.address().to_owned();
@@ -98,7 +99,8 @@ async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measuremen
             memory[1] / tasks as f64,
         ),
     });
-    // Do not tear down the frameworks, which have up to 400,000 tasks. The whole cluster is about to be stopped anyway.
+    // Do not tear down the frameworks, which have up to 400,000 tasks. The whole cluster is about
+    // to be stopped anyway.
     Ok(rows)
 }
 
@@ -136,8 +138,8 @@ fn check_state(address: &str, agents: usize, tasks: usize) -> Result<()> {
     let (mut chunks, mut body) = (http::Chunks::default(), Vec::new());
     let mut framed = Vec::new();
     http::read(address, CALL, Encoding::Protobuf, |piece| framed.extend_from_slice(piece))?;
-    // The body may or may not use chunked encoding. Try to decode it as it is, and remove the chunk framing if that
-    // fails.
+    // The body may or may not use chunked encoding. Try to decode it as it is, and remove the chunk
+    // framing if that fails.
     let response = match Response::decode(framed.as_slice()) {
         Ok(response) => response,
         Err(_) => {

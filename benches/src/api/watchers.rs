@@ -32,8 +32,8 @@ pub struct Size {
 const CALL: &str = r#"{"type":"SUBSCRIBE"}"#;
 /// Number of updates per task: TASK_STARTING, TASK_RUNNING and TASK_FINISHED.
 const UPDATES_PER_TASK: u32 = 3;
-/// Only one in this many watchers (event subscribers) decodes the events. The other watchers only count bytes, so that
-/// the benchmark process is not the bottleneck.
+/// Only one in this many watchers (event subscribers) decodes the events. The other watchers only
+/// count bytes, so that the benchmark process is not the bottleneck.
 const DECODER_RATIO: usize = 50;
 const FRAMEWORKS: usize = 10;
 /// Mean run time of tasks: long enough for TASK_RUNNING to be acknowledged before they end.
@@ -160,8 +160,8 @@ async fn watch_events(
         if statistics.recording.load(Ordering::Relaxed) {
             statistics.bytes.fetch_add(body.len() as u64, Ordering::Relaxed);
         }
-        // Skip decoding once SUBSCRIBED has arrived (`subscribed` is then `None`), unless this watcher is one of the
-        // few that decode all events.
+        // Skip decoding once SUBSCRIBED has arrived (`subscribed` is then `None`), unless this
+        // watcher is one of the few that decode all events.
         if subscribed.is_none() && !decodes {
             continue;
         }

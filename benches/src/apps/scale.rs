@@ -1,4 +1,5 @@
-//! Measures how the cost of a change, the scheduler's memory and its idle work depend on the number of apps.
+//! Measures how the cost of a change, the scheduler's memory and its idle work depend on the number
+//! of apps.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Measures a rolling update and the replacement of a killed instance, in Mezzo and in Nomad.
 //!
-//! Neither system is asked for the times. Each instance connects to the benchmark when it starts, and kills itself
-//! when the benchmark closes that connection.
+//! Neither system is asked for the times. Each instance connects to the benchmark when it starts,
+//! and kills itself when the benchmark closes that connection.
 
 use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, Instant};
@@ -33,7 +33,8 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
         let (mut ours, mut theirs) = (Service::new(count)?, Service::new(count)?);
         let cluster = Cluster::start(launch::options())?;
         let (mut deployer, nomad) = (Deployer::start(&cluster)?, Nomad::start(&prefix)?);
-        // One update is enough: it has `count` equal steps, and takes Nomad more than half a minute.
+        // One update is enough: it has `count` equal steps, and takes Nomad more than half a
+        // minute.
         for version in 0..=1 {
             ours.round(version, |script| deployer.deploy([app(script, count)]))?;
             theirs.round(version, |script| nomad.deploy_service(script, count, version))?;
@@ -104,7 +105,8 @@ impl Service {
         })
     }
 
-    /// Deploys a version, and then kills each instance once. Version 0 creates the service, and is not measured.
+    /// Deploys a version, and then kills each instance once. Version 0 creates the service, and is
+    /// not measured.
     fn round(&mut self, version: usize, deploy: impl FnOnce(&str) -> Result<()>) -> Result<()> {
         let port = self.listener.local_addr()?.port();
         let script = format!("read < /dev/tcp/127.0.0.1/{port}; kill -KILL $$ # version {version}");

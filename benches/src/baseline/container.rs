@@ -104,7 +104,8 @@ impl MinimalContainer {
         }
         write(&start_writer, b"x").context("cannot signal the child to continue")?;
         drop(error_writer);
-        // Read the error pipe until the child's end closes: on exec, or when the child exits after reporting an error.
+        // Read the error pipe until the child's end closes: on exec, or when the child exits after
+        // reporting an error.
         let mut message = String::new();
         fs::File::from(error_reader)
             .read_to_string(&mut message)

@@ -12,9 +12,9 @@ use tempfile::TempDir;
 
 use super::PROGRAM;
 
-/// Shell script that reads one count per line from stdin, runs the OCI bundle `$1` that many times, and prints the
-/// number of successes. crun rejects a mix of cgroup v1 and v2, so the script unmounts cgroup v2 in its own mount
-/// namespace.
+/// Shell script that reads one count per line from stdin, runs the OCI bundle `$1` that many times,
+/// and prints the number of successes. crun rejects a mix of cgroup v1 and v2, so the script
+/// unmounts cgroup v2 in its own mount namespace.
 const SCRIPT: &str = r#"
 if mountpoint -q /sys/fs/cgroup/unified; then umount /sys/fs/cgroup/unified; fi
 while read count; do
@@ -26,7 +26,8 @@ while read count; do
 done
 "#;
 
-/// A shell process that runs containers with `crun` on request. It is a baseline for the launch benchmarks.
+/// A shell process that runs containers with `crun` on request. It is a baseline for the launch
+/// benchmarks.
 pub struct Crun {
     child: Child,
     commands: Option<ChildStdin>,

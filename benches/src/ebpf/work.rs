@@ -40,7 +40,8 @@ impl WorkloadProcess {
         Ok(WorkloadProcess { child, commands, replies: BufReader::new(replies) })
     }
 
-    /// Runs `events` iterations of the workload and returns the CPU time per iteration, in nanoseconds.
+    /// Runs `events` iterations of the workload and returns the CPU time per iteration, in
+    /// nanoseconds.
     ///
     /// # Errors
     /// The workload failed.
@@ -61,8 +62,8 @@ impl Drop for WorkloadProcess {
     }
 }
 
-/// The child's main loop. Each line on stdin gives a number of iterations of the workload to run. The child answers
-/// each line with the CPU time per iteration.
+/// The child's main loop. Each line on stdin gives a number of iterations of the workload to run.
+/// The child answers each line with the CPU time per iteration.
 ///
 /// # Errors
 /// The name is unknown, or a system call fails.
@@ -100,8 +101,8 @@ fn datagrams() -> Result<Box<dyn FnMut() -> Result<()>>> {
     }))
 }
 
-/// Returns a workload function. Each call sends a byte to another thread on the same CPU and waits for the reply, which
-/// takes two context switches.
+/// Returns a workload function. Each call sends a byte to another thread on the same CPU and waits
+/// for the reply, which takes two context switches.
 fn switches() -> Result<Box<dyn FnMut() -> Result<()>>> {
     let (mut client, mut server) = UnixStream::pair()?;
     std::thread::spawn(move || {
@@ -125,8 +126,8 @@ const NUMBERS: usize = 4096;
 const WRITE_EACH: u32 = 8;
 const SPAWN_EACH: u32 = 64;
 
-/// Returns a workload function. Each call sends a TCP request to another thread. That thread computes a response, and
-/// sometimes writes a file or starts a process.
+/// Returns a workload function. Each call sends a TCP request to another thread. That thread
+/// computes a response, and sometimes writes a file or starts a process.
 fn requests() -> Result<Box<dyn FnMut() -> Result<()>>> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let mut client = TcpStream::connect(listener.local_addr()?)?;
@@ -151,8 +152,8 @@ fn serve_requests(mut server: TcpStream) -> Result<()> {
     for number in 1.. {
         server.read_exact(&mut request)?;
         let mut numbers = Vec::from_iter((0..NUMBERS).map(|_| {
-            // Generate pseudo-random numbers to sort, with Knuth's linear congruential generator. Their quality does
-            // not matter.
+            // Generate pseudo-random numbers to sort, with Knuth's linear congruential generator.
+            // Their quality does not matter.
             state = state
                 .wrapping_mul(6_364_136_223_846_793_005)
                 .wrapping_add(1_442_695_040_888_963_407);

@@ -8,8 +8,8 @@ use tokio::sync::watch;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The role of the probe framework, which times its first offer after a failover. Every agent reserves resources for
-/// this role, so the probe gets offers even when the cluster is full.
+/// The role of the probe framework, which times its first offer after a failover. Every agent
+/// reserves resources for this role, so the probe gets offers even when the cluster is full.
 pub const ROLE: &str = "probe";
 
 pub struct Probe {

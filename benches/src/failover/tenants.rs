@@ -12,8 +12,8 @@ use tokio::task::JoinSet;
 /// Timeout for all tasks to start.
 const TIMEOUT: Duration = Duration::from_secs(1200);
 
-/// Maximum number of tasks per framework that are launched but not yet running. With more, status updates would arrive
-/// faster than the framework handles them.
+/// Maximum number of tasks per framework that are launched but not yet running. With more, status
+/// updates would arrive faster than the framework handles them.
 const STARTING_MAX: usize = 500;
 
 pub struct Tenants {
@@ -74,7 +74,8 @@ async fn run_framework(
     loop {
         match events.next().await? {
             Event::Offers(new_offers) => offers.extend(new_offers),
-            // Count a task only if it is still in `starting`, because its TASK_RUNNING may be delivered twice.
+            // Count a task only if it is still in `starting`, because its TASK_RUNNING may be
+            // delivered twice.
             Event::Update(status)
                 if status.state() == TaskState::TaskRunning
                     && starting.remove(&status.task_id.value) =>

@@ -1,6 +1,7 @@
 //! The cost of heartbeats. The baseline is a cluster whose agents do not ask for heartbeats.
 //!
-//! The clusters run one after the other. Side by side, the heartbeats of one cluster would also slow the other cluster.
+//! The clusters run one after the other. Side by side, the heartbeats of one cluster would also
+//! slow the other cluster.
 
 use std::time::Duration;
 
@@ -20,9 +21,11 @@ const RESOURCES: &str = "cpus:2;mem:2048";
 /// The share of the launch rate that must remain with heartbeats.
 const RATE_GOAL: f64 = 0.95;
 const LAUNCH_ROUNDS: usize = 3;
-/// Number of tasks in a batch: about a second of work, so that no status update waits long enough to be resent.
+/// Number of tasks in a batch: about a second of work, so that no status update waits long enough
+/// to be resent.
 const BATCH: usize = 2000;
-/// Number of agents with their own connections. From 2,500 agents on, a master sends 5,000 heartbeats per second in total.
+/// Number of agents with their own connections. From 2,500 agents on, a master sends 5,000
+/// heartbeats per second in total.
 const CONNECTED_AGENTS: u32 = 5000;
 
 #[derive(Debug)]
@@ -110,7 +113,8 @@ fn with_master<T>(agent_flags: &[&str], work: impl FnOnce(&mut Fixture) -> Resul
     work(&mut fixture).with_context(|| format!("logs: {}", fixture.logs()))
 }
 
-/// Runs one batch after the other. A fixed rate would show no cost on a fast machine, and would overload a slow machine.
+/// Runs one batch after the other. A fixed rate would show no cost on a fast machine, and would
+/// overload a slow machine.
 async fn launch_tasks(fixture: &mut Fixture, sizes: &Sizes) -> Result<Sample> {
     let size = scale_size(sizes);
     let mut load = Load::subscribe(fixture.address(), size.frameworks, TaskDuration::Zero).await?;

@@ -1,6 +1,7 @@
 //! The loss of a real agent in a cluster of 50,000 agents, where heartbeats are rare.
 //!
-//! The simulated agents have no ports, so the app and its spares run on real agents and pass real checks.
+//! The simulated agents have no ports, so the app and its spares run on real agents and pass real
+//! checks.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,5 @@
-//! Builds a large image from the files of this machine, which compress and vary in size like those of real images.
+//! Builds a large image from the files of this machine, which compress and vary in size like those
+//! of real images.
 
 use std::fs;
 use std::os::unix::ffi::OsStrExt;

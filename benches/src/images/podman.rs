@@ -18,8 +18,8 @@ impl Podman {
         timed(self.0.command().args(["pull", "--quiet", "--tls-verify=false", image]))
     }
 
-    /// Runs `true` in a container and returns the time until Podman exits. The container uses the host's network and
-    /// has the same memory limit as the Mezzo task that it is compared with.
+    /// Runs `true` in a container and returns the time until Podman exits. The container uses the
+    /// host's network and has the same memory limit as the Mezzo task that it is compared with.
     pub(super) fn run(&self, image: &str) -> Result<Duration> {
         timed(self.0.run_command().args(["--memory=32m", image, "true"]))
     }

@@ -1,7 +1,9 @@
-//! Compares the cost per task of this build with that of another build (`cargo xtask bench --against`).
+//! Compares the cost per task of this build with that of another build
+//! (`cargo xtask bench --against`).
 //!
-//! The CPU time of a task varies by more than 10 % from one minute to the next on a shared machine, so two separate
-//! runs cannot show a change of a few percent. Here both builds run at the same time and take turns.
+//! The CPU time of a task varies by more than 10 % from one minute to the next on a shared machine,
+//! so two separate runs cannot show a change of a few percent. Here both builds run at the same
+//! time and take turns.
 
 use std::path::Path;
 
@@ -11,11 +13,12 @@ use mezzo_tests_harness::{Cluster, binary};
 use super::{Driver, Sizes, cost};
 use crate::result::{Baseline, Measurement, median};
 
-/// Number of tasks that a build runs in one turn. The kernel reports CPU time in steps of 10 ms, so a turn must be long
-/// enough for one step to be below 1 % of its CPU time.
+/// Number of tasks that a build runs in one turn. The kernel reports CPU time in steps of 10 ms, so
+/// a turn must be long enough for one step to be below 1 % of its CPU time.
 const TASKS_PER_TURN: usize = 500;
 
-/// Runs the measurements of `cost` in turn on this build and on the program `other`, and reports the medians.
+/// Runs the measurements of `cost` in turn on this build and on the program `other`, and reports
+/// the medians.
 ///
 /// # Errors
 /// A cluster cannot be started, or a task does not run as expected.
@@ -56,7 +59,8 @@ async fn measure_alternately(
     ];
     let mut results = [Vec::new(), Vec::new()];
     for round in 0..sizes.batches {
-        // Each build goes first in every other round, because the kernel is still cleaning up after the previous turn.
+        // Each build goes first in every other round, because the kernel is still cleaning up after
+        // the previous turn.
         for side in [round % 2, 1 - round % 2] {
             let rows = cost::measure(&mut drivers[side], &clusters[side], TASKS_PER_TURN).await?;
             results[side].resize_with(rows.len(), Vec::new);

@@ -33,7 +33,8 @@ pub(super) async fn measure(
         Ok([
             counters::cpu_seconds(master, false)?,
             counters::cpu_seconds(agent, false)?,
-            // Include the CPU time of the launcher's reaped children, because the launcher reaps the containers.
+            // Include the CPU time of the launcher's reaped children, because the launcher reaps
+            // the containers.
             counters::cpu_seconds(launcher, true)? + counters::cpu_seconds(zygote, false)?,
         ])
     };

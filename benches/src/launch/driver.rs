@@ -41,7 +41,8 @@ impl Driver {
         self.calls.teardown().await.context("cannot tear down the framework")
     }
 
-    /// Acknowledges the last status update, so that the agent does not resend it while the cluster should be idle.
+    /// Acknowledges the last status update, so that the agent does not resend it while the cluster
+    /// should be idle.
     pub async fn settle(&mut self) -> Result<()> {
         self.events.settle().await.context("cannot acknowledge the last status update")
     }
@@ -77,7 +78,8 @@ impl Driver {
         }
     }
 
-    /// Launches tasks with one ACCEPT, as the tasks of `pod` if it is given. Returns the time until all tasks run.
+    /// Launches tasks with one ACCEPT, as the tasks of `pod` if it is given. Returns the time until
+    /// all tasks run.
     pub async fn start_together(&mut self, pod: Option<Pod>, tasks: &[Task]) -> Result<Duration> {
         let offer = self.next_offer().await?;
         let begin = Instant::now();
@@ -147,15 +149,15 @@ impl Driver {
             let mut capacity = OfferCapacity::of(&offer);
             let fitting = waiting.iter().take_while(|task| capacity.fit(task).is_some()).count();
             let tasks = Vec::from_iter(waiting.drain(..fitting));
-            // If `tasks` is empty, this call declines the offer. The master offers the agent's resources again when
-            // more of them are free.
+            // If `tasks` is empty, this call declines the offer. The master offers the agent's
+            // resources again when more of them are free.
             self.launch(offer, &tasks)?;
         }
         Ok(())
     }
 
-    /// Sends the ACCEPT call for `tasks` in the background. If the call fails, a later call of `next` returns the
-    /// error.
+    /// Sends the ACCEPT call for `tasks` in the background. If the call fails, a later call of
+    /// `next` returns the error.
     fn launch(&mut self, offer: Offer, tasks: &[Task]) -> Result<()> {
         let mut capacity = OfferCapacity::of(&offer);
         let task_infos: Option<Vec<_>> = tasks.iter().map(|task| capacity.fit(task)).collect();

@@ -27,8 +27,8 @@ pub(super) fn daemons(cluster: &Cluster) -> Result<[i32; 3]> {
     Ok([master, agent, counters::find_process("mezzo-launcher", &directory)?])
 }
 
-/// Returns the pid of the zygote, the helper process that forks containers. The zygote exists only after the first task
-/// has been launched.
+/// Returns the pid of the zygote, the helper process that forks containers. The zygote exists only
+/// after the first task has been launched.
 pub(super) fn zygote(cluster: &Cluster) -> Result<i32> {
     counters::find_process("mezzo-zygote", &cluster.directory().to_string_lossy())
 }
@@ -78,8 +78,8 @@ fn memory(
     })
 }
 
-/// Measures the time from sending SIGKILL to a task's command until the framework receives the terminal status update.
-/// The baseline is the time to kill and reap an ordinary child process.
+/// Measures the time from sending SIGKILL to a task's command until the framework receives the
+/// terminal status update. The baseline is the time to kill and reap an ordinary child process.
 async fn exit_latency(
     driver: &mut Driver,
     cluster: &Cluster,

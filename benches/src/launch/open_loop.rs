@@ -16,7 +16,8 @@ use crate::tracepoints::{SYNCS, Tracefs};
 
 const STARTS_PER_SECOND: u32 = 50;
 const SYNCED_STARTS_PER_SECOND: u32 = 100;
-/// Number of tasks per ACCEPT call when measuring how batched launches reduce the number of disk syncs.
+/// Number of tasks per ACCEPT call when measuring how batched launches reduce the number of disk
+/// syncs.
 const TASKS_PER_ACCEPT: usize = 10;
 
 pub(super) async fn latency(driver: &mut Driver, sizes: &Sizes) -> Result<Vec<Measurement>> {
@@ -98,9 +99,10 @@ pub(super) async fn syncs(
 }
 
 impl Driver {
-    /// Starts `count` tasks at a fixed rate and waits for them to end. A timer creates `tasks_per_tick` tasks at
-    /// each tick. Returns, for each task, the time from its creation to TASK_RUNNING. That time includes the wait
-    /// for an offer. If the timer fires late, that delay is not included.
+    /// Starts `count` tasks at a fixed rate and waits for them to end. A timer creates
+    /// `tasks_per_tick` tasks at each tick. Returns, for each task, the time from its creation to
+    /// TASK_RUNNING. That time includes the wait for an offer. If the timer fires late, that delay
+    /// is not included.
     pub async fn open_loop(
         &mut self,
         per_second: u32,

@@ -1,4 +1,5 @@
-//! Measures completed tasks per second, compared with crun and with the minimal launch implementations in `baseline`.
+//! Measures completed tasks per second, compared with crun and with the minimal launch
+//! implementations in `baseline`.
 
 use anyhow::Result;
 

@@ -8,7 +8,8 @@ use super::Sizes;
 use crate::conditions::Conditions;
 use crate::result::{Goal, Measurement, Times};
 
-/// Measures the startup times of the master and the agent: first with an empty work directory, then after a restart.
+/// Measures the startup times of the master and the agent: first with an empty work directory, then
+/// after a restart.
 pub(super) fn measure(sizes: &Sizes) -> Result<Vec<Measurement>> {
     let conditions = Conditions::now()?;
     let mut first = [Times::default(), Times::default()];

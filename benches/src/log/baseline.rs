@@ -1,4 +1,5 @@
-//! Runs the log's baselines in `baseline.c`, which append to one local file or to three replicas over loopback.
+//! Runs the log's baselines in `baseline.c`, which append to one local file or to three replicas
+//! over loopback.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -17,7 +18,8 @@ pub struct BaselineLog {
 }
 
 impl BaselineLog {
-    /// Compiles and starts the baseline program `baseline.c`. It writes records of `bytes` bytes to files in `dir`.
+    /// Compiles and starts the baseline program `baseline.c`. It writes records of `bytes` bytes to
+    /// files in `dir`.
     ///
     /// # Errors
     /// There is no C compiler, or the program does not start.
@@ -44,7 +46,8 @@ impl BaselineLog {
         self.run_command("raw", count)
     }
 
-    /// Like [`BaselineLog::append_single`], but replicates to three files and waits for two of them.
+    /// Like [`BaselineLog::append_single`], but replicates to three files and waits for two of
+    /// them.
     ///
     /// # Errors
     /// See [`BaselineLog::append_single`].
@@ -69,8 +72,8 @@ impl BaselineLog {
 
 impl Drop for BaselineLog {
     fn drop(&mut self) {
-        // Closing stdin makes the baseline program exit. The replicas that it started exit when their connections to it
-        // close.
+        // Closing stdin makes the baseline program exit. The replicas that it started exit when
+        // their connections to it close.
         self.commands = None;
         let _ = self.child.wait();
     }

@@ -50,7 +50,8 @@ type Entries = Box<dyn FnMut() -> Result<Vec<u8>> + Send>;
 
 type CurrentRun = Arc<Mutex<Option<Run>>>;
 
-/// Runs `log-node ID DIRECTORY ADDRESS…`. The addresses are those of all nodes of the group, in order.
+/// Runs `log-node ID DIRECTORY ADDRESS…`. The addresses are those of all nodes of the group, in
+/// order.
 ///
 /// # Errors
 /// When the log cannot be started, or fails.
@@ -132,7 +133,8 @@ fn start_run(line: &str, log: &Log, current_run: &CurrentRun) -> Result<()> {
         }
         _ => bail!("unknown command; expected `one`, `many` or `place`, followed by numbers"),
     };
-    // Hold the lock while proposing, so that no commit is handled until all `window` entries have been proposed.
+    // Hold the lock while proposing, so that no commit is handled until all `window` entries have
+    // been proposed.
     let mut current_run = current_run.lock();
     let started_at = Instant::now();
     for _ in 0..window {
@@ -144,7 +146,8 @@ fn start_run(line: &str, log: &Log, current_run: &CurrentRun) -> Result<()> {
 }
 
 fn propose(log: &Log, payload: Vec<u8>) {
-    // Ignore the error: if the replicated log has failed, its event stream ends with an event that reports the failure.
+    // Ignore the error: if the replicated log has failed, its event stream ends with an event that
+    // reports the failure.
     let _ = log.propose(1, payload);
 }
 
@@ -180,8 +183,8 @@ async fn consume(
     Ok(())
 }
 
-/// Handles the commit of one log entry. Proposes the next entry while the measurement lasts, and prints the result
-/// after the last commit.
+/// Handles the commit of one log entry. Proposes the next entry while the measurement lasts, and
+/// prints the result after the last commit.
 fn on_commit(log: &Log, current_run: &CurrentRun) -> Result<()> {
     let mut current_run = current_run.lock();
     match &mut *current_run {
@@ -217,6 +220,7 @@ fn on_commit(log: &Log, current_run: &CurrentRun) -> Result<()> {
 
 fn print_line(line: &str) {
     let mut output = std::io::stdout().lock();
-    // Ignore write errors. They mean that the parent is gone, so stdin closes too, which makes this process exit.
+    // Ignore write errors. They mean that the parent is gone, so stdin closes too, which makes this
+    // process exit.
     let _ = writeln!(output, "{line}").and_then(|()| output.flush());
 }

@@ -19,8 +19,8 @@ use prost::Message;
 /// Number of tasks per ACCEPT. Each ACCEPT is one log entry.
 pub const TASKS: usize = 100;
 
-/// Number of agents. The master offers an agent's unused resources again only after a delay, so many agents are needed
-/// for an offer to be available at all times.
+/// Number of agents. The master offers an agent's unused resources again only after a delay, so
+/// many agents are needed for an offer to be available at all times.
 const AGENTS: u64 = 500;
 /// Resources per agent: enough for more tasks than a benchmark can place.
 const AGENT_RESOURCES: &str = "cpus:100000;mem:10000000";
@@ -28,14 +28,16 @@ const TASK_RESOURCES: &str = "cpus:0.01;mem:1";
 
 const STREAM: StreamId = StreamId(1);
 
-/// A generator of log entries that hold task placements: the master's records of launched tasks and their agents.
+/// A generator of log entries that hold task placements: the master's records of launched tasks and
+/// their agents.
 pub struct Placements {
     core: Master,
     started_at: Instant,
     framework: v1::FrameworkId,
     offers: VecDeque<v1::Offer>,
     task_resources: Vec<v1::Resource>,
-    /// Registry changes that the master's core has asked to persist since the last log entry was built.
+    /// Registry changes that the master's core has asked to persist since the last log entry was
+    /// built.
     pending_commands: CommandBatch,
     accepted: u64,
 }

@@ -1,4 +1,5 @@
-//! `network/bridge`: tasks with mapped ports on the bridge network, compared with the host's network and with Podman.
+//! `network/bridge`: tasks with mapped ports on the bridge network, compared with the host's
+//! network and with Podman.
 
 use std::io::Read;
 use std::net::{Ipv4Addr, TcpStream};
@@ -45,7 +46,8 @@ fn measure(sizes: &Sizes) -> Result<[Measurement; 3]> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let result = runtime.context("cannot start the async runtime")?.block_on(async {
         let mut bench = Bench { driver: Driver::connect(cluster.address()).await?, podman, image };
-        // This measurement comes first, because it also pulls the image and sets up both bridge networks.
+        // This measurement comes first, because it also pulls the image and sets up both bridge
+        // networks.
         let throughput = bench.throughput(sizes).await?;
         let [against_host, against_podman] = bench.rates(sizes).await?;
         bench.driver.teardown().await?;

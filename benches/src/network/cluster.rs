@@ -159,7 +159,8 @@ fn stable_name(number: usize) -> String {
     format!("app{number}.{}", cluster_domain(FRAMEWORK))
 }
 
-/// Lets `shell` send to the iperf3 server at `address` for a second. Waits for the server to listen.
+/// Lets `shell` send to the iperf3 server at `address` for a second. Waits for the server to
+/// listen.
 fn gbit_per_second(address: &str, shell: impl Fn(&str) -> Result<String>) -> Result<f64> {
     retry(&format!("a transfer to {address}"), || {
         let report = shell(&format!("iperf3 --client {address} --time 1 --json"))?;

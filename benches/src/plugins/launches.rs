@@ -1,4 +1,5 @@
-//! The launch rate with an agent plugin, and the latency of launches while other launches hang in the plugin.
+//! The launch rate with an agent plugin, and the latency of launches while other launches hang in
+//! the plugin.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -12,7 +13,8 @@ use crate::launch::{Driver, options};
 use crate::result::{Goal, Measurement, Samples, Times};
 
 const HANGING: usize = 32;
-/// Number of sequential launches in one round. All rounds must end before the hanging calls time out.
+/// Number of sequential launches in one round. All rounds must end before the hanging calls time
+/// out.
 const LAUNCHES: usize = 10;
 /// Pause after a sequential launch, in which the agent removes the container.
 const PAUSE: Duration = Duration::from_millis(10);

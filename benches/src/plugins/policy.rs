@@ -1,5 +1,5 @@
-//! The allocator's time per offer under an allocation policy. In each simulated second, every agent is offered and
-//! declined once.
+//! The allocator's time per offer under an allocation policy. In each simulated second, every agent
+//! is offered and declined once.
 
 use std::hint::black_box;
 use std::time::{Duration, Instant};
@@ -56,7 +56,8 @@ fn policy(second: usize) -> Result<Policy> {
     Ok(Policy::from_proto(policy)?)
 }
 
-/// The operator's weights equal those of the first policy, so that all clusters do the same sorting work.
+/// The operator's weights equal those of the first policy, so that all clusters do the same sorting
+/// work.
 fn cluster() -> Result<Fixture> {
     let (mut fixture, machine) = (Fixture::new(ROLES, role), machine()?);
     fixture.add_agents(AGENTS, |_| machine.clone());

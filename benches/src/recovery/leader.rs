@@ -1,4 +1,5 @@
-//! The loss of the leading master's machine. A failed request through another router fails the benchmark.
+//! The loss of the leading master's machine. A failed request through another router fails the
+//! benchmark.
 
 use std::time::Duration;
 

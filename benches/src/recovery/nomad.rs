@@ -1,5 +1,5 @@
-//! Nomad with three servers and three clients, each in its own network namespace. Its heartbeats and its rescheduling
-//! have their default settings.
+//! Nomad with three servers and three clients, each in its own network namespace. Its heartbeats
+//! and its rescheduling have their default settings.
 
 use std::ops::Range;
 use std::path::Path;
@@ -21,11 +21,12 @@ const SERVERS: Range<usize> = 0..REPLICAS;
 const CLIENTS: Range<usize> = REPLICAS..2 * REPLICAS;
 const LAPTOP: usize = 2 * REPLICAS;
 
-/// The mean interval between two heartbeats. Nomad chooses each interval at random, from 10 to 20 s.
+/// The mean interval between two heartbeats. Nomad chooses each interval at random, from 10 to
+/// 20 s.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 
-/// Returns the time from the power loss of a client until the command of a new instance runs. Nomad is installed in
-/// `prefix`.
+/// Returns the time from the power loss of a client until the command of a new instance runs. Nomad
+/// is installed in `prefix`.
 pub fn lose_client(prefix: &Path, phase: Phase) -> Result<Duration> {
     let network = Network::new(LAPTOP + 1)?;
     network.host(LAPTOP).run(|| {

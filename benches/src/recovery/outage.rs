@@ -14,7 +14,8 @@ use crate::rivals::probe::Probe;
 
 /// The interval between two heartbeats in a small cluster.
 pub const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
-/// A request that takes this long has waited for a lost machine: a router tries a second instance after 250 ms.
+/// A request that takes this long has waited for a lost machine: a router tries a second instance
+/// after 250 ms.
 const SLOW_REQUEST: Duration = Duration::from_millis(250);
 
 /// The app `web` with its observers.
@@ -25,7 +26,8 @@ pub struct Workload {
 }
 
 impl Workload {
-    /// Deploys the app, and sends requests through the routers on the machines `routers`. Returns at `phase`.
+    /// Deploys the app, and sends requests through the routers on the machines `routers`. Returns
+    /// at `phase`.
     pub fn start(site: &Site, routers: &[Ipv4Addr], phase: Phase) -> Result<Self> {
         let probe = site.laptop.host().run(|| Probe::bind(site.laptop.ip()))?;
         site.deploy(&instance_script(&probe)?)?;
@@ -43,8 +45,8 @@ pub struct Outage {
 }
 
 impl Outage {
-    /// Cuts the network of the `lost` machines, which the other machines cannot tell from a power loss. Killing their
-    /// processes would delay the observers.
+    /// Cuts the network of the `lost` machines, which the other machines cannot tell from a power
+    /// loss. Killing their processes would delay the observers.
     pub fn begin(site: &Site, lost: &[Ipv4Addr]) -> Result<Self> {
         let begin = Instant::now();
         lost.iter().try_for_each(|ip| site.machine(*ip).disconnect())?;
@@ -57,7 +59,8 @@ impl Outage {
         Ok(self.begin.elapsed())
     }
 
-    /// Waits until the app's full number of instances on live machines have answered through the routers.
+    /// Waits until the app's full number of instances on live machines have answered through the
+    /// routers.
     pub fn until_capacity(&self, visitors: &Visitors) -> Result<Duration> {
         eventually("responses of all instances", || {
             let mut instances = BTreeSet::new();

@@ -13,7 +13,8 @@ const ROUNDS: u32 = 5;
 
 /// The position of a round's fault between two heartbeats, from 0 to 1.
 ///
-/// A fault right after a heartbeat takes longest to detect, so the rounds spread their faults evenly.
+/// A fault right after a heartbeat takes longest to detect, so the rounds spread their faults
+/// evenly.
 #[derive(Clone, Copy)]
 pub struct Phase(f64);
 

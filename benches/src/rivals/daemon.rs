@@ -11,8 +11,9 @@ use tempfile::TempDir;
 use super::system::TIMEOUT;
 use crate::counters;
 
-/// The shell script that runs as init of the daemon's PID namespace. It starts the daemon, and exits when stdin closes,
-/// which also happens if the benchmark is killed. The kernel then kills all other processes in the namespace.
+/// The shell script that runs as init of the daemon's PID namespace. It starts the daemon, and
+/// exits when stdin closes, which also happens if the benchmark is killed. The kernel then kills
+/// all other processes in the namespace.
 const INIT: &str = r#"mount -t tmpfs none /sys/fs/cgroup; "$@" & read -r _"#;
 
 const LOG: &str = "daemon.log";
@@ -79,8 +80,8 @@ impl Daemon {
 
 impl Drop for Daemon {
     fn drop(&mut self) {
-        // `wait` first closes the daemon's stdin, which makes the init of its PID namespace exit. `wait` returns when
-        // all processes in that namespace have ended.
+        // `wait` first closes the daemon's stdin, which makes the init of its PID namespace exit.
+        // `wait` returns when all processes in that namespace have ended.
         let _ = self.unshare.wait();
     }
 }

@@ -1,4 +1,5 @@
-//! Turns samples into results: one row for each pair of a measured quantity and a rival, which is the baseline.
+//! Turns samples into results: one row for each pair of a measured quantity and a rival, which is
+//! the baseline.
 
 use super::round::{Sample, Workload};
 use super::{mesos, mezzo, nomad};
@@ -14,7 +15,8 @@ pub struct Samples {
 }
 
 struct Figure {
-    /// Names of the two results for this figure: the comparison with Mesos, and the comparison with Nomad.
+    /// Names of the two results for this figure: the comparison with Mesos, and the comparison with
+    /// Nomad.
     names: [&'static str; 2],
     unit: &'static str,
     value: fn(&Sample) -> f64,

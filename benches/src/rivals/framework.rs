@@ -1,5 +1,5 @@
-//! A scheduler on the v1 HTTP API of Mesos, so that Mezzo and Mesos receive the same calls. It holds
-//! its offers until there are tasks to launch.
+//! A scheduler on the v1 HTTP API of Mesos, so that Mezzo and Mesos receive the same calls. It
+//! holds its offers until there are tasks to launch.
 
 use std::convert::Infallible;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -15,7 +15,8 @@ pub const AGENT_RESOURCES: &str = "cpus:1000;mem:1000000;disk:1000000";
 
 const TASK_CPUS: f64 = 0.1;
 
-/// Capacity of the offer queue. Each task causes at most two offers, and a round has far fewer than 500 tasks.
+/// Capacity of the offer queue. Each task causes at most two offers, and a round has far fewer than
+/// 500 tasks.
 const MAX_QUEUED_OFFERS: usize = 1000;
 
 pub struct Framework {

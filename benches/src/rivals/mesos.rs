@@ -1,7 +1,7 @@
 //! Mesos: the real master and agent, in one process.
 //!
-//! Both come from Mesos' Python package, which lacks the two programs that the agent starts for each
-//! task. `containerizer` and `executor` are minimal substitutes for those programs.
+//! Both come from Mesos' Python package, which lacks the two programs that the agent starts for
+//! each task. `containerizer` and `executor` are minimal substitutes for those programs.
 
 pub mod containerizer;
 pub mod executor;
@@ -33,7 +33,8 @@ const FLAGS: [(&str, &str); 9] = [
     ("MESOS_ISOLATION", "posix/cpu,posix/mem"),
     ("MESOS_SYSTEMD_ENABLE_SUPPORT", "false"),
     ("MESOS_HTTP_COMMAND_EXECUTOR", "true"),
-    // Shorten both intervals. Their default of one second suits large clusters but would dominate the measured times.
+    // Shorten both intervals. Their default of one second suits large clusters but would dominate
+    // the measured times.
     ("MESOS_ALLOCATION_INTERVAL", "5ms"),
     ("MESOS_REGISTRATION_BACKOFF_FACTOR", "5ms"),
 ];
@@ -67,11 +68,11 @@ impl System for Mesos {
     }
 }
 
-/// Writes the scripts that replace Mesos' containerizer helper and executor. Each script is a single `#!` line that
-/// runs this benchmark program with the script's name as the subcommand.
+/// Writes the scripts that replace Mesos' containerizer helper and executor. Each script is a
+/// single `#!` line that runs this benchmark program with the script's name as the subcommand.
 fn write_substitutes(directory: &Path) -> std::io::Result<()> {
-    // The scripts refer to this program through a symlink, because its real path may contain spaces or be too long for
-    // a `#!` line.
+    // The scripts refer to this program through a symlink, because its real path may contain spaces
+    // or be too long for a `#!` line.
     let link = directory.join("mezzo-benches");
     symlink(std::env::current_exe()?, &link)?;
     for name in [containerizer::NAME, executor::NAME] {

@@ -22,8 +22,9 @@ fn enter() -> Result<()> {
     Ok(())
 }
 
-/// Returns the processes in the calling thread's network namespace. When called inside [`isolated`], the result
-/// excludes the benchmark's own process, because its main thread stays in the original namespace.
+/// Returns the processes in the calling thread's network namespace. When called inside
+/// [`isolated`], the result excludes the benchmark's own process, because its main thread stays in
+/// the original namespace.
 pub fn processes() -> Result<Vec<i32>> {
     let own_namespace = fs::read_link("/proc/thread-self/ns/net");
     let own_namespace = own_namespace.context("cannot identify the network namespace")?;

@@ -28,8 +28,8 @@ impl Nomad {
     pub fn start(prefix: &Path) -> Result<Nomad> {
         let daemon = start_agent(prefix, Daemon::directory()?, &["-dev"])?;
         daemon.until_ready(|| {
-            // Pass `stale`, which lets Nomad answer without a leader. Otherwise Nomad would delay the response until it
-            // has elected a leader.
+            // Pass `stale`, which lets Nomad answer without a leader. Otherwise Nomad would delay
+            // the response until it has elected a leader.
             let nodes = http_get(ADDRESS, "/v1/nodes?stale")?;
             ensure!(nodes.contains(r#""Status":"ready""#), "no node is ready: {nodes}");
             Ok(())
@@ -37,7 +37,8 @@ impl Nomad {
         Ok(Nomad { daemon, jobs: 0 })
     }
 
-    /// Creates or updates a service job, and waits until its deployment has succeeded. Versions count from 0.
+    /// Creates or updates a service job, and waits until its deployment has succeeded. Versions
+    /// count from 0.
     pub fn deploy_service(&self, script: &str, count: usize, version: usize) -> Result<()> {
         let mut job = job(0, script, count);
         job["Type"] = json!("service");
@@ -75,8 +76,8 @@ impl System for Nomad {
 pub fn start_agent(prefix: &Path, directory: TempDir, flags: &[&str]) -> Result<Daemon> {
     let config = directory.path().join("agent.hcl");
     std::fs::write(&config, include_str!("nomad/agent.hcl")).context("cannot write agent.hcl")?;
-    // Run Nomad as an ordinary user in a user namespace. As root, Nomad requires cgroups, and would use the same
-    // cgroup names as any other Nomad on the machine.
+    // Run Nomad as an ordinary user in a user namespace. As root, Nomad requires cgroups, and would
+    // use the same cgroup names as any other Nomad on the machine.
     let mut command = Command::new("unshare");
     command.args(["--map-user=65534", "--map-group=65534"]).arg(prefix.join("bin/nomad"));
     command.arg("agent").args(flags).arg("-config").arg(config);

@@ -15,8 +15,8 @@ use crate::result::Times;
 /// Pause before memory is measured, so that the helper processes of finished tasks can exit.
 const MEMORY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Pause between tasks that are launched one at a time. It lets the measured system handle the previous task's status
-/// update.
+/// Pause between tasks that are launched one at a time. It lets the measured system handle the
+/// previous task's status update.
 const TASK_PAUSE: Duration = Duration::from_millis(100);
 
 /// Names of the processes whose memory does not count.
@@ -26,10 +26,11 @@ const UNCOUNTED: [&str; 5] = [
     // The processes that wrap Mesos or Nomad in namespaces.
     "unshare",
     "sh",
-    // The benchmark runs its own program in place of Mesos' executor. That process's memory says nothing about Mesos.
+    // The benchmark runs its own program in place of Mesos' executor. That process's memory says
+    // nothing about Mesos.
     mesos::executor::NAME,
-    // This child of Mezzo's master shares the master's address space. Including it would count the master's memory
-    // twice.
+    // This child of Mezzo's master shares the master's address space. Including it would count the
+    // master's memory twice.
     "mezzo-memory",
 ];
 
@@ -46,8 +47,8 @@ pub struct Workload {
 }
 
 impl Workload {
-    /// The workload for the results in the docs. The order of Mezzo, Mesos and Nomad rotates, so in three rounds each
-    /// system runs once first, once second and once last.
+    /// The workload for the results in the docs. The order of Mezzo, Mesos and Nomad rotates, so in
+    /// three rounds each system runs once first, once second and once last.
     pub const FULL: Workload = Workload { rounds: 3, long_tasks: 25, short_tasks: 100 };
     pub const QUICK: Workload = Workload { rounds: 1, long_tasks: 5, short_tasks: 20 };
 }
@@ -64,7 +65,8 @@ pub struct Sample {
 
 /// Starts a system, runs the workload once, and removes the system.
 pub fn measure(start: Start, workload: &Workload) -> Result<Sample> {
-    // Flush the disk first. Otherwise this system's syncs would wait for the previous system's writes.
+    // Flush the disk first. Otherwise this system's syncs would wait for the previous system's
+    // writes.
     nix::unistd::sync();
     let probe = Probe::bind(Ipv4Addr::LOCALHOST)?;
     let begin = Instant::now();
@@ -99,8 +101,8 @@ fn run_workload(
     }
     let loaded_kib = settled_memory_kib()?;
 
-    // Run the batch of short tasks after measuring memory. The system keeps records of finished tasks, which would
-    // inflate the memory figures.
+    // Run the batch of short tasks after measuring memory. The system keeps records of finished
+    // tasks, which would inflate the memory figures.
     let batch = launch(&short_task, workload.short_tasks)?;
     Ok(Sample {
         first_task_ms: first_task.as_secs_f64() * 1e3,

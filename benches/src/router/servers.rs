@@ -1,4 +1,5 @@
-//! Starts the proxies and their backend. All ports are free, because the benchmark has its own network namespace.
+//! Starts the proxies and their backend. All ports are free, because the benchmark has its own
+//! network namespace.
 
 use std::fs;
 use std::path::PathBuf;
@@ -74,7 +75,8 @@ impl Servers {
         self.start("Traefik", port, &command, "routes.yaml", &format!("{config:#}"))
     }
 
-    /// Starts `mezzo router` from stored routes, without a scheduler. Each route has its own backend.
+    /// Starts `mezzo router` from stored routes, without a scheduler. Each route has its own
+    /// backend.
     pub fn start_mezzo(&mut self, routes: usize) -> Result<Server> {
         let port = self.next_port();
         let app = |host: &str, backend: &str| {
@@ -117,7 +119,8 @@ impl Servers {
         self.start("nginx", port, &command, "nginx.conf", &config)
     }
 
-    /// Starts `command` beside its configuration `file`, and waits until the server answers on both ports.
+    /// Starts `command` beside its configuration `file`, and waits until the server answers on both
+    /// ports.
     fn start(
         &self,
         name: &str,

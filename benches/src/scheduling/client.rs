@@ -64,7 +64,8 @@ impl Client {
         Ok(self.counts)
     }
 
-    /// Keeps the tasks, but stops offers and AVAILABILITY events, which would add to the master's work.
+    /// Keeps the tasks, but stops offers and AVAILABILITY events, which would add to the master's
+    /// work.
     pub async fn retire(&mut self) -> Result<()> {
         self.events.settle().await?;
         Ok(self
@@ -125,7 +126,8 @@ impl Client {
         {
             let tasks = Vec::from_iter(OfferCapacity::of(&offer).fit(task));
             self.waiting.drain(..tasks.len());
-            // Like commits, launches do not wait for their responses. Waiting would leave most offers unused.
+            // Like commits, launches do not wait for their responses. Waiting would leave most
+            // offers unused.
             let calls = self.calls.clone();
             self.launches.spawn(async move { calls.launch(&offer, tasks).await });
         }

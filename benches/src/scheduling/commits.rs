@@ -39,7 +39,8 @@ pub fn latency(sizes: &Sizes, report: Report<'_>) -> Result<()> {
         launch_ms(&mut committer).await?;
         let mut pairs = Vec::new();
         for round in 0..sizes.batches {
-            // A round ends with the hoarder's period. Spread the starts evenly over the next period.
+            // A round ends with the hoarder's period. Spread the starts evenly over the next
+            // period.
             tokio::time::sleep(HOARDING_TIME.mul_f64((round as f64 + 0.5) / sizes.batches as f64))
                 .await;
             let by_commit = launch_ms(&mut committer).await?;
@@ -64,7 +65,8 @@ async fn launch_ms(client: &mut Client) -> Result<f64> {
     Ok(elapsed.as_secs_f64() * 1e3)
 }
 
-/// Measures the master's CPU time while four frameworks run ten tasks per agent in a cluster that is 80 % full.
+/// Measures the master's CPU time while four frameworks run ten tasks per agent in a cluster that
+/// is 80 % full.
 pub fn cost(sizes: &Sizes, report: Report<'_>) -> Result<()> {
     on_cluster(sizes, 20, async |fixture, agents| {
         let mut filler = Client::connect(fixture.address(), Mode::Commits).await?;
@@ -130,7 +132,8 @@ pub fn fairness(sizes: &Sizes, report: Report<'_>) -> Result<()> {
     })
 }
 
-/// Measures two frameworks whose gangs each need 60 % of the agents for 1 s, against one framework with all those gangs.
+/// Measures two frameworks whose gangs each need 60 % of the agents for 1 s, against one framework
+/// with all those gangs.
 pub fn gangs(sizes: &Sizes, report: Report<'_>) -> Result<()> {
     on_cluster(sizes, 1, async |fixture, agents| {
         let run = async |gangs| {

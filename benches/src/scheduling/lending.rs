@@ -1,4 +1,5 @@
-//! `scheduling/lending`, `scheduling/preemption` and `scheduling/quotas`: the gains and costs of taking resources back.
+//! `scheduling/lending`, `scheduling/preemption` and `scheduling/quotas`: the gains and costs of
+//! taking resources back.
 //!
 //! - `guarantee`: an idle guarantee is lent and reclaimed.
 //! - `interference`: revocable CPU loops beside a `service`.
@@ -22,7 +23,8 @@ use crate::result::{Goal, Measurement};
 
 pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     tokio::runtime::Runtime::new()?.block_on(async {
-        // The agent lends a task's unused CPUs only after a minute. The other experiments fill that time.
+        // The agent lends a task's unused CPUs only after a minute. The other experiments fill that
+        // time.
         let oversubscription = interference::Oversubscription::start().await?;
         guarantee::run(sizes, report).await?;
         interference::evictions(sizes, report).await?;

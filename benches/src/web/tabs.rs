@@ -39,7 +39,8 @@ impl Tabs {
     }
 }
 
-/// A quarter of the tabs shows the overview, a quarter the agents, and half the tasks. Lists have five positions.
+/// A quarter of the tabs shows the overview, a quarter the agents, and half the tasks. Lists have
+/// five positions.
 fn requests(number: usize) -> Vec<(&'static str, Value)> {
     let window =
         |table| vec![("window", json!({"table": table, "first": number % 5 * 100, "count": 100}))];

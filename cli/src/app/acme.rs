@@ -47,7 +47,8 @@ struct Changes {
     #[arg(long)]
     agree_tos: bool,
 
-    /// Domains whose hosts and subdomains may get certificates, separated by commas. Replaces the current list.
+    /// Domains whose hosts and subdomains may get certificates, separated by commas. Replaces the
+    /// current list.
     #[arg(long, value_delimiter = ',')]
     domains: Option<Vec<String>>,
 

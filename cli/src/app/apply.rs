@@ -15,8 +15,8 @@ use crate::output::failure::{Failure, warn};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct ApplyArguments {
-    /// Compose file, or definitions in JSON or YAML, such as an export of Marathon's /v2/groups; - for stdin. May be
-    /// repeated for definitions.
+    /// Compose file, or definitions in JSON or YAML, such as an export of Marathon's /v2/groups; -
+    /// for stdin. May be repeated for definitions.
     #[arg(short, long, required = true)]
     file: Vec<PathBuf>,
     #[command(flatten)]

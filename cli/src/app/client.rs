@@ -41,7 +41,8 @@ impl Client {
         self.get(&format!("{PREFIX}/apps{id}")).await
     }
 
-    /// Returns the state of the cluster network, with the names of the app `id` unless that is the root group.
+    /// Returns the state of the cluster network, with the names of the app `id` unless that is the
+    /// root group.
     pub(super) async fn network(&self, id: &PathId) -> Result<NetworkStatus, RequestError> {
         self.get(&format!("{PREFIX}/network{id}")).await
     }

@@ -1,4 +1,5 @@
-//! Applies a Compose file: a dry run finds the remaining errors, then the secrets are stored, and then the apps change.
+//! Applies a Compose file: a dry run finds the remaining errors, then the secrets are stored, and
+//! then the apps change.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -19,7 +20,8 @@ use crate::output::failure::{Failure, note, warn};
 #[derive(Debug, Default, PartialEq, clap::Args)]
 #[command(next_help_heading = "Compose files")]
 pub(super) struct ComposeFlags {
-    /// Group of the services, below the group of the context's role [default: the file's `name`, or its directory's name]
+    /// Group of the services, below the group of the context's role [default: the file's `name`, or
+    /// its directory's name]
     #[arg(long)]
     group: Option<String>,
 
@@ -167,8 +169,8 @@ async fn check(
     Err(failure)
 }
 
-/// Stores the secrets in the roles of their apps, and writes their versions into the definitions. A dry run takes the
-/// stored versions, because no call reveals whether a value differs.
+/// Stores the secrets in the roles of their apps, and writes their versions into the definitions. A
+/// dry run takes the stored versions, because no call reveals whether a value differs.
 async fn pin_secrets(
     client: &Client,
     translation: &mut Translation,

@@ -1,7 +1,7 @@
 //! Applies the role and the user of the context to names and definitions.
 //!
-//! The scheduler allows a role only in the top-level group of the same name, so names without a leading slash are
-//! relative to that group.
+//! The scheduler allows a role only in the top-level group of the same name, so names without a
+//! leading slash are relative to that group.
 
 use std::str::FromStr;
 
@@ -42,7 +42,8 @@ impl<'a> Defaults<'a> {
         Self { role: global.default_role.as_deref(), user: global.default_user.as_deref() }
     }
 
-    /// Completes an app, a group, or a list of these. Invalid parts stay unchanged, for the scheduler to report.
+    /// Completes an app, a group, or a list of these. Invalid parts stay unchanged, for the
+    /// scheduler to report.
     pub(super) fn complete(&self, mut definition: Value) -> Value {
         if self.role.is_some() || self.user.is_some() {
             self.complete_member(&mut definition, &self.group());
@@ -50,7 +51,8 @@ impl<'a> Defaults<'a> {
         definition
     }
 
-    /// Returns the role's group, or the root if the role is not a valid name for a group, such as `*`.
+    /// Returns the role's group, or the root if the role is not a valid name for a group, such as
+    /// `*`.
     pub(super) fn group(&self) -> PathId {
         self.role.and_then(|role| role.parse().ok()).unwrap_or_default()
     }

@@ -89,8 +89,8 @@ pub(super) async fn request(
     finish(flags, wait_for_plan(client, &plan)).await
 }
 
-/// Also waits for earlier deployments of unchanged apps, so that an interrupted command can be repeated, and for the
-/// first runs of new jobs.
+/// Also waits for earlier deployments of unchanged apps, so that an interrupted command can be
+/// repeated, and for the first runs of new jobs.
 async fn wait_for_plan(client: &Client, plan: &Plan) -> Result<(), Failure> {
     if let Some(id) = &plan.deployment_id {
         progress::deployment(client, id).await?;
@@ -114,7 +114,8 @@ async fn wait_for_plan(client: &Client, plan: &Plan) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Waits for a ready instance of an unchanged app, so that repeating a failed command does not report success.
+/// Waits for a ready instance of an unchanged app, so that repeating a failed command does not
+/// report success.
 async fn wait_for_instance(client: &Client, id: &PathId) -> Result<(), Failure> {
     let obstacle = progress::watch(client, async |client| {
         let status = client.status(id).await?;

@@ -23,7 +23,8 @@ pub(crate) struct DomainArguments {
 
 #[derive(Debug, clap::Subcommand)]
 enum DomainCommand {
-    /// Let only a role and its sub-roles add routes in a domain and its subdomains. Existing routes stay.
+    /// Let only a role and its sub-roles add routes in a domain and its subdomains. Existing routes
+    /// stay.
     Assign {
         /// Domain, such as shop.example.org.
         domain: String,

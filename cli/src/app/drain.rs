@@ -1,4 +1,5 @@
-//! The warnings of `mezzo drain --graceful` about apps whose replacements do not fit into their quota.
+//! The warnings of `mezzo drain --graceful` about apps whose replacements do not fit into their
+//! quota.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,14 +14,16 @@ use super::progress::watch;
 use crate::arguments::Global;
 use crate::output::failure::{Failure, note};
 
-/// Time to wait for warnings. The app scheduler checks the quotas one second after the start of a drain.
+/// Time to wait for warnings. The app scheduler checks the quotas one second after the start of a
+/// drain.
 const WAIT: Duration = Duration::from_secs(3);
 
 /// Prints the app scheduler's warnings about quota limits. Returns at once if no role has a limit.
 pub(crate) async fn warn_about_quota_limits(global: &Global, master: &Master) {
     let Ok(quotas) = master.quota().await else { return };
     if quotas.configs.iter().any(|quota| !quota.limits.is_empty()) {
-        // The drain has begun in any case. The cluster may have no app scheduler, or the caller no access to it.
+        // The drain has begun in any case. The cluster may have no app scheduler, or the caller no
+        // access to it.
         let _ = timeout(WAIT, print_warnings(global)).await;
     }
 }

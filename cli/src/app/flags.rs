@@ -1,5 +1,5 @@
-//! The flags of `create` and `update`. They have the names and notations of `mezzo run`. The scheduler validates the
-//! definition that they produce.
+//! The flags of `create` and `update`. They have the names and notations of `mezzo run`. The
+//! scheduler validates the definition that they produce.
 
 mod autoscale;
 mod container;
@@ -23,7 +23,8 @@ pub(super) use self::service::ServiceFlags;
 pub(crate) use self::service::persistent_volume_name;
 pub(super) use self::task::TaskFlags;
 
-/// A new definition, or a JSON merge patch for a stored definition. Paths have the form `container/docker/image`.
+/// A new definition, or a JSON merge patch for a stored definition. Paths have the form
+/// `container/docker/image`.
 pub(super) struct Draft {
     /// `null` for a new app.
     stored: Value,
@@ -59,7 +60,8 @@ impl Draft {
         self.changes.pointer(&path).or(self.stored.pointer(&path)).unwrap_or(&Value::Null)
     }
 
-    /// Returns the changed value, and creates the objects that lead to it. `null` removes the stored value.
+    /// Returns the changed value, and creates the objects that lead to it. `null` removes the
+    /// stored value.
     fn field(&mut self, path: &str) -> &mut Value {
         path.split('/').fold(&mut self.changes, |value, key| &mut value[key])
     }
@@ -72,7 +74,8 @@ impl Draft {
         }
     }
 
-    /// Adds objects to a list. They replace the objects that have the same `key`, in the position of the first.
+    /// Adds objects to a list. They replace the objects that have the same `key`, in the position
+    /// of the first.
     fn merge_list(&mut self, path: &str, key: &str, items: Vec<Value>) {
         if items.is_empty() {
             return;

@@ -19,7 +19,8 @@ pub(super) async fn adopt(
     deploy::request(client, &format!("{PREFIX}/adopt{id}"), request, flags).await
 }
 
-/// Returns the hold of an app if `error` says that the app has no definition. Otherwise returns the error.
+/// Returns the hold of an app if `error` says that the app has no definition. Otherwise returns the
+/// error.
 pub(super) async fn undefined(
     client: &Client,
     id: &PathId,

@@ -167,7 +167,8 @@ pub(super) async fn runs(client: &Client, id: &PathId) -> Result<(), Failure> {
     output::print(client.global.output, &runs)
 }
 
-/// Returns a text such as `2 of 3 ready, 1 unknown: 10.0.0.21 has not answered for 4 s`. Omits the ready tasks of a job.
+/// Returns a text such as `2 of 3 ready, 1 unknown: 10.0.0.21 has not answered for 4 s`. Omits the
+/// ready tasks of a job.
 pub(crate) fn readiness(status: &AppStatus) -> String {
     let mut parts = Vec::new();
     if status.app.mezzo.job.is_none() {

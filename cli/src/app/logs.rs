@@ -64,8 +64,8 @@ pub(super) async fn wait_for_instance(client: &Client, id: &PathId) -> Result<()
     .await
 }
 
-/// Returns the beginning of a task id, which commands such as `mezzo logs` accept: `web.instance-1f0c3a9e`. The tasks
-/// of a pod differ only at the end, so their ids stay whole.
+/// Returns the beginning of a task id, which commands such as `mezzo logs` accept:
+/// `web.instance-1f0c3a9e`. The tasks of a pod differ only at the end, so their ids stay whole.
 pub(crate) fn short_task_id(id: &str) -> &str {
     id.rfind(SEPARATOR)
         .filter(|&start| {

@@ -132,7 +132,8 @@ pub(super) async fn run(client: &Client, id: &PathId, number: u64) -> Result<(),
         .hint(format!("`mezzo job logs {id}` prints its output")))
 }
 
-/// Calls `read` now and after each change in the scheduler, until it returns a value. Survives a failover.
+/// Calls `read` now and after each change in the scheduler, until it returns a value. Survives a
+/// failover.
 pub(super) async fn watch<T>(
     client: &Client,
     mut read: impl AsyncFnMut(&Client) -> Result<Option<T>, RequestError>,
@@ -219,7 +220,8 @@ struct Lines {
     start: Instant,
     /// The latest failure, progress and reason for waiting of each app.
     printed: BTreeMap<PathId, [Option<String>; 3]>,
-    /// The start of the latest reported silence of each host. The text of a silence changes every second.
+    /// The start of the latest reported silence of each host. The text of a silence changes every
+    /// second.
     silent_since: BTreeMap<String, Timestamp>,
 }
 
@@ -231,7 +233,8 @@ impl Lines {
     fn report(&mut self, status: &AppStatus, since: Timestamp, progress: String) {
         let id = &status.app.id;
         let failure = status.last_failure.as_ref().filter(|failure| failure.time >= since);
-        // After a failure the reason for waiting is the launch delay, whose countdown would fill the screen.
+        // After a failure the reason for waiting is the launch delay, whose countdown would fill
+        // the screen.
         let waiting = status.waiting.clone().filter(|_| failure.is_none());
         let failure = failure
             .map(|failure| format!("a task failed on {}: {}", failure.host, failure.message));

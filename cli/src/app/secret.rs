@@ -33,8 +33,8 @@ pub(crate) struct SecretArguments {
     #[command(subcommand)]
     command: SecretCommand,
 
-    /// Role whose tasks can read the secret [default: the context's role, or else the default role of apps; for ls, all
-    /// roles]
+    /// Role whose tasks can read the secret [default: the context's role, or else the default role
+    /// of apps; for ls, all roles]
     #[arg(long, global = true)]
     role: Option<String>,
 
@@ -44,10 +44,12 @@ pub(crate) struct SecretArguments {
 
 #[derive(Debug, clap::Subcommand)]
 enum SecretCommand {
-    /// Store a new version of a secret. The value comes from stdin, or from a hidden prompt on a terminal.
+    /// Store a new version of a secret. The value comes from stdin, or from a hidden prompt on a
+    /// terminal.
     ///
-    /// A single line of text is stored without its line break. Any other input, such as a PEM key or a binary file, is
-    /// stored unchanged. Apps keep their version until they are deployed again.
+    /// A single line of text is stored without its line break. Any other input, such as a PEM key
+    /// or a binary file, is stored unchanged. Apps keep their version until they are deployed
+    /// again.
     #[command(mut_arg("wait", |flag| flag.requires("deploy")))]
     Set {
         /// Name of the secret, such as db/password.
@@ -64,7 +66,8 @@ enum SecretCommand {
         #[command(flatten)]
         wait: WaitFlags,
     },
-    /// Restart the apps that use an older version of a secret, step by step. Jobs use the new version for later tasks.
+    /// Restart the apps that use an older version of a secret, step by step. Jobs use the new
+    /// version for later tasks.
     ///
     /// Routes that use the secret as their certificate get the new version without a restart.
     Deploy {
@@ -89,7 +92,8 @@ enum SecretCommand {
         #[arg(long)]
         force: bool,
     },
-    /// Store the login with which the role's tasks pull images from a private registry. The password is read as by `set`.
+    /// Store the login with which the role's tasks pull images from a private registry. The
+    /// password is read as by `set`.
     Login {
         /// Registry, such as ghcr.io, docker.io or registry.example.org:5000.
         #[arg(value_parser = parse_registry)]
@@ -98,7 +102,8 @@ enum SecretCommand {
         #[arg(short, long, value_name = "NAME")]
         username: String,
     },
-    /// Continue with the leader's key after the former key was lost. All stored values stay unreadable.
+    /// Continue with the leader's key after the former key was lost. All stored values stay
+    /// unreadable.
     ResetKey {
         /// Confirm the loss of the secrets of all roles, and of the passwords of stateful services.
         #[arg(long)]

@@ -1,7 +1,8 @@
 //! Finds the tasks of an app by the app's name, for commands such as `mezzo exec web`.
 //!
-//! The task ids tell which app a task belongs to. The scheduler is needed only to choose among instances and to find an
-//! app without tasks, so `mezzo logs web` also works while the scheduler is down.
+//! The task ids tell which app a task belongs to. The scheduler is needed only to choose among
+//! instances and to find an app without tasks, so `mezzo logs web` also works while the scheduler
+//! is down.
 
 use std::time::Duration;
 
@@ -24,7 +25,8 @@ use crate::task::lookup::container_name;
 /// The text between the app's name and the UUID in a task id.
 pub(super) const SEPARATOR: &str = ".instance-";
 
-/// Time for the scheduler to say whether an app exists. A scheduler that hangs must not block access to other tasks.
+/// Time for the scheduler to say whether an app exists. A scheduler that hangs must not block
+/// access to other tasks.
 const EXISTENCE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The app or job that a user has named, and its tasks.
@@ -38,7 +40,8 @@ pub(crate) struct AppTasks<'a> {
 }
 
 impl<'a> AppTasks<'a> {
-    /// Looks up `word`, such as `web`, `/shop/web` or `web.2`. Returns `None` if there is no such app.
+    /// Looks up `word`, such as `web`, `/shop/web` or `web.2`. Returns `None` if there is no such
+    /// app.
     ///
     /// Fails if `word` also names another task, because either could be a decoy for the other.
     pub(crate) async fn find(
@@ -80,7 +83,8 @@ impl<'a> AppTasks<'a> {
         Ok(None)
     }
 
-    /// Keeps only the tasks of a pod's container. Fails if the app's tasks all belong to other containers.
+    /// Keeps only the tasks of a pod's container. Fails if the app's tasks all belong to other
+    /// containers.
     pub(crate) fn keep_container(&mut self, name: &str) -> Result<(), Failure> {
         let had_tasks = !self.tasks.is_empty();
         self.tasks.retain(|task| container_name(&task.name) == name);
@@ -91,7 +95,8 @@ impl<'a> AppTasks<'a> {
         Ok(())
     }
 
-    /// Waits for an instance if the app is sleeping. Returns true if it has waited, which makes the tasks outdated.
+    /// Waits for an instance if the app is sleeping. Returns true if it has waited, which makes the
+    /// tasks outdated.
     pub(crate) async fn wait_if_sleeping(&self) -> Result<bool, Failure> {
         if self.check_running().is_err()
             && let Ok(client) =
@@ -112,7 +117,8 @@ impl<'a> AppTasks<'a> {
         Ok(())
     }
 
-    /// Returns the active tasks of the named instance or of all instances, or else the task that ended last.
+    /// Returns the active tasks of the named instance or of all instances, or else the task that
+    /// ended last.
     pub(crate) async fn all(mut self) -> Result<Vec<&'a Task>, Failure> {
         if self.tasks.is_empty() {
             return Err(not_running(&self.id));
@@ -170,13 +176,15 @@ impl<'a> AppTasks<'a> {
     }
 }
 
-/// Splits the id of an app's task into the app's [safe name](PathId::safe_name) and the instance's UUID.
+/// Splits the id of an app's task into the app's [safe name](PathId::safe_name) and the instance's
+/// UUID.
 pub(crate) fn instance_of(task_id: &str) -> Option<(&str, &str)> {
     let (app, rest) = task_id.rsplit_once(SEPARATOR)?;
     Some((app, rest.split('.').next()?))
 }
 
-/// Returns the app and index that `word` can mean. An app's name may itself end in a dot and a number.
+/// Returns the app and index that `word` can mean. An app's name may itself end in a dot and a
+/// number.
 fn readings(group: &PathId, word: &str) -> Vec<(PathId, Option<u32>)> {
     let mut names = vec![(word, None)];
     if let Some((name, index)) = word.rsplit_once('.')
@@ -187,7 +195,8 @@ fn readings(group: &PathId, word: &str) -> Vec<(PathId, Option<u32>)> {
     names.into_iter().filter_map(|(name, index)| Some((group.join(name).ok()?, index))).collect()
 }
 
-/// Prefers an instance that answers. During a deployment or an outage, several instances have the same index.
+/// Prefers an instance that answers. During a deployment or an outage, several instances have the
+/// same index.
 fn choose(instances: &[Instance], index: Option<u32>) -> Option<&Instance> {
     let candidates = instances.iter().filter(|it| index.is_none_or(|index| it.index == index));
     candidates.min_by_key(|instance| {

@@ -1,11 +1,12 @@
 //! The top-level help, which groups the commands by purpose.
 //!
-//! clap has only one heading for subcommands, so a template replaces its list. The commands are not hidden, and stay
-//! available to completions and suggestions.
+//! clap has only one heading for subcommands, so a template replaces its list. The commands are not
+//! hidden, and stay available to completions and suggestions.
 
 use clap::Command;
 
-/// Title and commands of each group, in the order of the help. Commands that a build lacks are skipped.
+/// Title and commands of each group, in the order of the help. Commands that a build lacks are
+/// skipped.
 const GROUPS: &[(&str, &[&str])] = &[
     ("Basic", &["dev", "app", "run", "job", "service", "secret", "ui"]),
     ("Task", &["ps", "logs", "top", "stats", "resize", "kill"]),
@@ -34,7 +35,8 @@ pub(super) fn template(mezzo: &Command) -> String {
     format!("{template}{style}Options:{style:#}\n{{options}}")
 }
 
-/// Returns a command whose help is the section of one group, so that clap wraps and styles the section.
+/// Returns a command whose help is the section of one group, so that clap wraps and styles the
+/// section.
 fn group(mezzo: &Command, title: &str, names: &[&str]) -> Command {
     // Names of equal length align the descriptions of all groups.
     let width = mezzo.get_subcommands().map(|command| command.get_name().len()).max().unwrap_or(0);

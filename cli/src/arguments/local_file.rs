@@ -51,7 +51,8 @@ pub(crate) fn read_file_flag(text: &str) -> Result<ConfigFile, FileFlagError> {
     for option in options.split_terminator(',') {
         match option.split_once('=') {
             None if option == "template" => file.template = true,
-            // Files are always read-only; this option comes with values that were written for --volume.
+            // Files are always read-only; this option comes with values that were written for
+            // --volume.
             None if option == "ro" => {}
             Some(("mode", mode)) => file.mode = Some(mode.parse()?),
             Some(("container", name)) => file.container = Some(name.to_owned()),
@@ -65,8 +66,8 @@ pub(crate) fn read_file_flag(text: &str) -> Result<ConfigFile, FileFlagError> {
     Ok(file)
 }
 
-/// Catches `--volume ./PATH:…` as Docker's users mean it. The task would get an empty directory of its sandbox instead.
-/// Do not call this for a task that fetches files into its sandbox.
+/// Catches `--volume ./PATH:…` as Docker's users mean it. The task would get an empty directory of
+/// its sandbox instead. Do not call this for a task that fetches files into its sandbox.
 pub(crate) fn check_volume_source(source: &str, target: &str) -> Result<(), Failure> {
     if !source.starts_with('.') {
         // `$PWD/FILE` may also exist on the agents, for example on a shared file system.

@@ -1,4 +1,5 @@
-//! Value parsers for flags that must be greater than zero. `mezzo-types` defines the syntax of durations and sizes.
+//! Value parsers for flags that must be greater than zero. `mezzo-types` defines the syntax of
+//! durations and sizes.
 
 use std::time::Duration;
 
@@ -48,7 +49,8 @@ mod tests {
         flag.get_value_names().map_or("", |names| names[0].as_str())
     }
 
-    /// Runs only the flag's value parser, so that the other arguments of its command are not needed.
+    /// Runs only the flag's value parser, so that the other arguments of its command are not
+    /// needed.
     fn parse(flag: &Arg, text: &str) -> ArgMatches {
         let value = Arg::new("value").value_parser(flag.get_value_parser().clone());
         let matches = Command::new("test").arg(value).try_get_matches_from(["test", text]);

@@ -25,7 +25,8 @@ pub(crate) struct AgentResults<T> {
 }
 
 impl Agents<'_> {
-    /// Runs `call` with each agent and its description. One agent's failure does not stop the other agents.
+    /// Runs `call` with each agent and its description. One agent's failure does not stop the other
+    /// agents.
     pub(crate) async fn for_each_agent<T>(
         &self,
         call: impl AsyncFn(Agent, &AgentInfo) -> Result<T, OperatorError>,

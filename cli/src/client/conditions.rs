@@ -1,7 +1,8 @@
 //! The agents that are suspect, are shutting down or have problems.
 //!
-//! A condition changes no Mesos state: a task on a machine without power stays `TASK_RUNNING` until its agent is
-//! unreachable. Commands that show the states of agents or tasks therefore look up the conditions too.
+//! A condition changes no Mesos state: a task on a machine without power stays `TASK_RUNNING` until
+//! its agent is unreachable. Commands that show the states of agents or tasks therefore look up the
+//! conditions too.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -93,7 +94,8 @@ impl<'a> Conditions<'a> {
         (!is_terminal(task.state())).then_some(suspect.silence)
     }
 
-    /// Returns a sentence if the list of tasks is incomplete. A new leader learns the tasks from their agents.
+    /// Returns a sentence if the list of tasks is incomplete. A new leader learns the tasks from
+    /// their agents.
     pub(crate) fn unlisted_tasks(&self) -> Option<String> {
         let silent = self.list.recovered_agents.iter().filter(|info| self.is_suspect(info));
         let agents = match Vec::from_iter(silent)[..] {
@@ -155,7 +157,8 @@ impl fmt::Display for Silence<'_> {
     }
 }
 
-/// Prints a warning if one of the `tasks` is on a suspect agent. Prints nothing if the agents cannot be listed.
+/// Prints a warning if one of the `tasks` is on a suspect agent. Prints nothing if the agents
+/// cannot be listed.
 pub(crate) async fn warn_if_unknown(master: &Master, tasks: &[&Task]) {
     let Ok(agents) = master.agents().await else { return };
     let conditions = Conditions::new(&agents);
@@ -173,7 +176,8 @@ pub(crate) mod tests {
 
     use super::*;
 
-    /// Returns the active agents `a` and `b`. The machine of `b` is silent, since a time that is displayed as 0 s ago.
+    /// Returns the active agents `a` and `b`. The machine of `b` is silent, since a time that is
+    /// displayed as 0 s ago.
     pub(crate) fn list_with_suspect() -> GetAgents {
         let id = |name: &str| AgentId { value: name.to_owned() };
         let agent = |name: &str| Agent {

@@ -1,4 +1,5 @@
-//! Named contexts: the clusters that a user works with, and the identity and defaults for each cluster.
+//! Named contexts: the clusters that a user works with, and the identity and defaults for each
+//! cluster.
 //!
 //! - `settings`: the contents of a context
 //! - `file`: the file that holds all contexts

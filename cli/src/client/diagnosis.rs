@@ -1,7 +1,8 @@
-//! Finds out why a request to the masters failed, by sending a plaintext HTTP request (a probe) to each master.
+//! Finds out why a request to the masters failed, by sending a plaintext HTTP request (a probe) to
+//! each master.
 //!
-//! The gRPC error of the failed request is not enough. It does not reveal that a master requires TLS, or which masters
-//! are down when no leader can be elected.
+//! The gRPC error of the failed request is not enough. It does not reveal that a master requires
+//! TLS, or which masters are down when no leader can be elected.
 
 use std::time::Duration;
 
@@ -15,10 +16,11 @@ use tokio::time::timeout;
 use crate::arguments::Global;
 use crate::output::failure::Failure;
 
-/// Time limit for looking up and probing the masters. It is short because the user has already waited for the failed
-/// request.
+/// Time limit for looking up and probing the masters. It is short because the user has already
+/// waited for the failed request.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum number of bytes to read from a response; enough for the error that a TLS port returns to a plaintext request.
+/// Maximum number of bytes to read from a response; enough for the error that a TLS port returns to
+/// a plaintext request.
 const RESPONSE_BYTES_MAX: usize = 512;
 
 /// The result of a plaintext request to a master.
@@ -29,7 +31,8 @@ enum Probe {
     NoResponse,
 }
 
-/// Returns a more helpful failure if the masters' state explains `failure`, and otherwise `failure` itself.
+/// Returns a more helpful failure if the masters' state explains `failure`, and otherwise `failure`
+/// itself.
 pub(crate) async fn diagnose(global: &Global, failure: Failure) -> Failure {
     if !failure.is_master_unavailable() {
         return failure;
@@ -76,8 +79,9 @@ async fn probe(address: String) -> (String, Probe) {
     (address, probe)
 }
 
-/// Builds the error for a cluster without a leader, naming the masters that do not respond. `masters` holds the probe
-/// result for each address in `--master`. The real member list is unavailable, because only a leader can return it.
+/// Builds the error for a cluster without a leader, naming the masters that do not respond.
+/// `masters` holds the probe result for each address in `--master`. The real member list is
+/// unavailable, because only a leader can return it.
 fn no_leader(masters: &[(String, Probe)]) -> Failure {
     let unresponsive = masters.iter().filter(|(_, probe)| *probe == Probe::NoResponse);
     let unresponsive = Vec::from_iter(unresponsive.map(|(address, _)| address.as_str()));

@@ -16,14 +16,15 @@ use crate::output::failure::{Failure, note};
 
 /// Number of agents queried concurrently for a task that the master has forgotten.
 const CONCURRENT_QUERIES: usize = 32;
-/// Maximum cluster size, in agents, for asking the agents about a task that the master has forgotten.
+/// Maximum cluster size, in agents, for asking the agents about a task that the master has
+/// forgotten.
 const QUERIED_AGENTS_MAX: usize = 2000;
 /// Maximum number of matches that an error lists.
 const LISTED_MAX: usize = 8;
 
-/// Finds a task by id, name or id prefix. Prefers an active task, then the most recently ended task. Ids are
-/// unique only within a framework, so two active tasks may have the same id. Fails if the tasks of
-/// [several owners](check_one_owner) match.
+/// Finds a task by id, name or id prefix. Prefers an active task, then the most recently ended
+/// task. Ids are unique only within a framework, so two active tasks may have the same id. Fails if
+/// the tasks of [several owners](check_one_owner) match.
 pub(crate) fn task<'t>(
     tasks: &'t GetTasks,
     wanted: &str,
@@ -66,7 +67,8 @@ fn task_and_matches<'t>(
     }
     let framework_suffix = framework.map_or(String::new(), |id| format!(" of the framework {id}"));
     let failure = Failure::new(format!("task {wanted:?}{framework_suffix} was not found"));
-    // The tasks of the app `/shop/web` are named `web.shop`. Only suggest them, so that `kill` never guesses.
+    // The tasks of the app `/shop/web` are named `web.shop`. Only suggest them, so that `kill`
+    // never guesses.
     Err(match active.iter().find(|task| task.name.split('.').next() == Some(wanted)) {
         Some(similar) => failure.hint(format!("did you mean {:?}?", similar.name)),
         None => failure.hint("`mezzo ps --all` lists all tasks, including ended tasks"),
@@ -82,12 +84,13 @@ pub(crate) fn listed_tasks<'t>(
     all.filter(move |task| framework.is_none_or(|id| task.framework_id.value == id))
 }
 
-/// Returns whether `id` begins with `part` without splitting a number: `web.1` does not match `web.10`, which is another
-/// task.
+/// Returns whether `id` begins with `part` without splitting a number: `web.1` does not match
+/// `web.10`, which is another task.
 fn has_id_prefix(id: &str, part: &str) -> bool {
     let Some(rest) = id.strip_prefix(part).filter(|_| !part.is_empty()) else { return false };
-    // Check whether the prefix cuts a number in two, as `S1` does in `S10`. `before` is the prefix's last word without
-    // its leading letters (`1`), and `after` is the rest of that word in the id (`0`).
+    // Check whether the prefix cuts a number in two, as `S1` does in `S10`. `before` is the
+    // prefix's last word without its leading letters (`1`), and `after` is the rest of that word in
+    // the id (`0`).
     let is_separator = |c: char| !c.is_ascii_alphanumeric();
     let before = part.rsplit(is_separator).next().unwrap_or_default();
     let before = before.trim_start_matches(|c: char| c.is_ascii_alphabetic());
@@ -133,9 +136,9 @@ pub(crate) fn last_status_time(task: &Task) -> f64 {
     task.statuses.iter().filter_map(|status| status.timestamp).fold(0.0, f64::max)
 }
 
-/// Finds a task as [`task`] does, and asks the agents if the master does not know the task. Agents remember ended tasks
-/// that the master's history has dropped. If an agent knew the task, that agent is returned too. If several tasks match,
-/// prints a note that names the chosen task.
+/// Finds a task as [`task`] does, and asks the agents if the master does not know the task. Agents
+/// remember ended tasks that the master's history has dropped. If an agent knew the task, that
+/// agent is returned too. If several tasks match, prints a note that names the chosen task.
 pub(crate) async fn task_in_list_or_agents(
     master: &Master,
     tasks: &GetTasks,
@@ -156,8 +159,8 @@ pub(crate) async fn task_in_list_or_agents(
     Ok((task.clone(), origin.map(|(_, agent)| agent)))
 }
 
-/// Asks all agents for the tasks that match, and returns each task with its agent. Asks no agent if the cluster has more
-/// than `QUERIED_AGENTS_MAX` agents, because asking would take too long.
+/// Asks all agents for the tasks that match, and returns each task with its agent. Asks no agent if
+/// the cluster has more than `QUERIED_AGENTS_MAX` agents, because asking would take too long.
 async fn search_agents(
     master: &Master,
     wanted: &str,
@@ -206,23 +209,24 @@ pub(crate) async fn agent(
     })
 }
 
-/// Finds an agent by id, host, id prefix or id suffix. A host name can also match agents that ran on that host earlier,
-/// so registered agents take precedence over recovered and unreachable agents.
+/// Finds an agent by id, host, id prefix or id suffix. A host name can also match agents that ran
+/// on that host earlier, so registered agents take precedence over recovered and unreachable
+/// agents.
 pub(crate) async fn agent_id(master: &Master, wanted: &str) -> Result<v1::AgentId, Failure> {
     let (registered, unregistered) = agents(master, wanted).await?;
     Ok(v1::AgentId { value: choose_from("agent", wanted, &[registered, unregistered])? })
 }
 
-/// Like [`agent_id`], but fails if several agents match, even if only one of them is registered. Irreversible commands
-/// use this function, so that they never pick the wrong agent of a host.
+/// Like [`agent_id`], but fails if several agents match, even if only one of them is registered.
+/// Irreversible commands use this function, so that they never pick the wrong agent of a host.
 pub(crate) async fn only_agent_id(master: &Master, wanted: &str) -> Result<v1::AgentId, Failure> {
     let (mut all, unregistered) = agents(master, wanted).await?;
     all.extend(unregistered);
     Ok(v1::AgentId { value: choose_from("agent", wanted, &[all])? })
 }
 
-/// Returns the registered agents, and the recovered or unreachable agents. The agents on the machine with the host name
-/// `wanted` get that name too.
+/// Returns the registered agents, and the recovered or unreachable agents. The agents on the
+/// machine with the host name `wanted` get that name too.
 async fn agents(
     master: &Master,
     wanted: &str,
@@ -299,8 +303,9 @@ fn choose_from(
 /// Returns the id of the matching item, if any. Fails if several items match.
 fn choose(kind: &str, wanted: &str, items: &[MatchCandidate]) -> Result<Option<String>, Failure> {
     let is_issued_id = |item: &&MatchCandidate| item.id == wanted && is_issued(wanted);
-    // Agent and framework ids all begin with the cluster id, so a short prefix is ambiguous. Therefore also accept
-    // the part after the last dash. A framework chooses its name and may choose its id, so neither takes precedence.
+    // Agent and framework ids all begin with the cluster id, so a short prefix is ambiguous.
+    // Therefore also accept the part after the last dash. A framework chooses its name and may
+    // choose its id, so neither takes precedence.
     let is_word = |item: &&MatchCandidate| {
         item.id == wanted
             || item.names.iter().any(|name| name == wanted)
@@ -327,7 +332,8 @@ fn choose(kind: &str, wanted: &str, items: &[MatchCandidate]) -> Result<Option<S
     Ok(None)
 }
 
-/// Returns whether `id` has the form of the ids that masters issue: a cluster id, a dash and a counter.
+/// Returns whether `id` has the form of the ids that masters issue: a cluster id, a dash and a
+/// counter.
 fn is_issued(id: &str) -> bool {
     id.rsplit_once('-').is_some_and(|(cluster, _)| Uuid16::parse(cluster).is_some())
 }
@@ -398,7 +404,8 @@ mod tests {
         assert_eq!(note_for("web", Some("f0")), "");
     }
 
-    /// `S1` must not match `S10`. Otherwise a command for a removed agent or task could affect another agent or task.
+    /// `S1` must not match `S10`. Otherwise a command for a removed agent or task could affect
+    /// another agent or task.
     #[test]
     fn prefix_does_not_split_number() {
         let candidate = |id: &str| MatchCandidate { id: id.to_owned(), names: Vec::new() };

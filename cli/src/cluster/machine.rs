@@ -1,7 +1,8 @@
 //! `mezzo cluster init` and `mezzo cluster join`.
 //!
-//! Both commands get certificates, write the settings, store a record, and start the daemons. Each step can be
-//! repeated. Once the record exists, the same command only starts the daemons, so it also works while no master leads.
+//! Both commands get certificates, write the settings, store a record, and start the daemons. Each
+//! step can be repeated. Once the record exists, the same command only starts the daemons, so it
+//! also works while no master leads.
 //!
 //! - `node`: this machine's address and daemons
 //! - `network`: the initial cluster network, and the check of this machine's routes
@@ -78,7 +79,8 @@ pub(crate) struct JoinArguments {
 
 #[derive(Debug, clap::Args)]
 struct StartFlags {
-    /// Run the daemons as children of this command instead of through systemd, and print `ready` when they serve.
+    /// Run the daemons as children of this command instead of through systemd, and print `ready`
+    /// when they serve.
     #[arg(long)]
     foreground: bool,
 
@@ -187,8 +189,8 @@ fn add_agent(config: &ConfigDir, mut record: Record) -> Result<Record, Failure> 
     Ok(record)
 }
 
-/// Writes all files but the certificates. `peers` are the masters that a master joins, and `network` has further settings
-/// of a master.
+/// Writes all files but the certificates. `peers` are the masters that a master joins, and
+/// `network` has further settings of a master.
 fn configure(
     config: &ConfigDir,
     record: &Record,
@@ -211,7 +213,8 @@ fn configure(
 }
 
 impl StartFlags {
-    /// Checks that the daemons can be started, before a token is used up. Returns the record of an earlier run.
+    /// Checks that the daemons can be started, before a token is used up. Returns the record of an
+    /// earlier run.
     fn prepare(&self) -> Result<(ConfigDir, Option<Record>), Failure> {
         if !self.foreground {
             systemd::check_available(&self.config_dir)?;
@@ -228,7 +231,8 @@ impl StartFlags {
         Ok((config, record))
     }
 
-    /// Starts the daemons, and then runs `announce`. In the foreground, returns when the daemons have ended.
+    /// Starts the daemons, and then runs `announce`. In the foreground, returns when the daemons
+    /// have ended.
     async fn run(
         &self,
         config: &ConfigDir,

@@ -11,7 +11,8 @@ use crate::client::find;
 use crate::output::failure::{Failure, note};
 use crate::output::{self, Row};
 
-// The subcommands of `mezzo master` that call the leader. clap would show a doc comment as the help of `mezzo master`.
+// The subcommands of `mezzo master` that call the leader. clap would show a doc comment as the help
+// of `mezzo master`.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum MembershipCommand {
     /// Remove a master from the cluster permanently. A leader transfers its leadership first.
@@ -39,7 +40,8 @@ impl MembershipCommand {
     }
 }
 
-/// Time to wait for a new leader after `mezzo master hand-over`. Long enough for a few Raft election rounds.
+/// Time to wait for a new leader after `mezzo master hand-over`. Long enough for a few Raft
+/// election rounds.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -48,8 +50,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 struct MasterRow {
     node_id: u64,
     address: String,
-    /// One of `leading`, `following`, `joining` (cannot vote until it has caught up) or `silent` (the leader
-    /// has not heard from it within the last election timeout).
+    /// One of `leading`, `following`, `joining` (cannot vote until it has caught up) or `silent`
+    /// (the leader has not heard from it within the last election timeout).
     state: &'static str,
     votes: bool,
     /// Number of Raft log entries by which this master lags behind the leader.
@@ -58,7 +60,8 @@ struct MasterRow {
     release: Option<String>,
     /// Highest version of the registry's data format that this master supports.
     format: u32,
-    /// Version of the registry's data format that the cluster uses: the highest that all masters support.
+    /// Version of the registry's data format that the cluster uses: the highest that all masters
+    /// support.
     cluster_format: u32,
 }
 
@@ -131,7 +134,8 @@ pub(crate) async fn hand_over(global: &Global, to: Option<&str>) -> Result<(), F
     Ok(())
 }
 
-/// Waits for a leader and returns its address. Returns `None` if the caller may not list the masters.
+/// Waits for a leader and returns its address. Returns `None` if the caller may not list the
+/// masters.
 async fn leader_address(master: &Master) -> Option<String> {
     loop {
         match master.masters().await {

@@ -24,7 +24,8 @@ pub(crate) enum NetworkCommand {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct SettingFlags {
-    /// Addresses for tasks; initially 10.192.0.0/12. Can change only while no task is on the network.
+    /// Addresses for tasks; initially 10.192.0.0/12. Can change only while no task is on the
+    /// network.
     #[arg(long, value_name = "CIDR")]
     range: Option<ClusterRange>,
 
@@ -36,7 +37,8 @@ pub(crate) struct SettingFlags {
     #[arg(long, value_enum, value_name = "POLICY")]
     default_policy: Option<Policy>,
 
-    /// Ranges from which apps may take literal VIP addresses, separated by commas, or `none`. Replaces the list.
+    /// Ranges from which apps may take literal VIP addresses, separated by commas, or `none`.
+    /// Replaces the list.
     #[arg(long, value_name = "CIDR", value_delimiter = ',')]
     vip_ranges: Option<Vec<String>>,
 
@@ -79,7 +81,8 @@ pub(super) async fn run(global: &Global, command: Option<NetworkCommand>) -> Res
     let has_new_port = request.enable || request.port.is_some();
     let settings = master.update_cluster_network(request).await?;
     for machine in master.cluster_network(details).await?.machines {
-        // An agent that has reported its address may still be applying the change, so its problem may be outdated.
+        // An agent that has reported its address may still be applying the change, so its problem
+        // may be outdated.
         if machine.address.is_empty() {
             warn(&format!("{} cannot apply the settings: {}", machine.hostname, machine.problem));
         }

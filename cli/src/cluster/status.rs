@@ -9,7 +9,8 @@
 //! - `schedulers`: apps and services.
 //! - `secrets`: the masters' key, and secrets that apps or services miss.
 //! - `tally`: counts by state, whose length does not depend on the size of the cluster.
-//! - `volumes`, `volume_owner`: persistent volumes that are almost full, and their apps and services.
+//! - `volumes`, `volume_owner`: persistent volumes that are almost full, and their apps and
+//!   services.
 
 mod agents;
 mod cluster;

@@ -1,12 +1,13 @@
-//! `mezzo ui`: a link to the web interface, and the proxy that spares browsers from trusting the cluster's CA.
+//! `mezzo ui`: a link to the web interface, and the proxy that spares browsers from trusting the
+//! cluster's CA.
 //!
 //! ```text
 //! browser ──HTTP on loopback──▶ proxy ──TLS──▶ any master ──▶ leader
 //!     the proxy's cookie and key      the master's cookie and key
 //! ```
 //!
-//! The user's certificate only creates the master's session, when the browser presents the link. No forwarded request
-//! carries that certificate. `docs/security/web.md` explains the threats.
+//! The user's certificate only creates the master's session, when the browser presents the link. No
+//! forwarded request carries that certificate. `docs/security/web.md` explains the threats.
 //!
 //! | Module | Contents |
 //! |---|---|
@@ -35,13 +36,13 @@ const SESSION_PATH: &str = "/ui/api/session";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct UiArguments {
-    /// Serve the page on this port of 127.0.0.1, even if the cluster needs no proxy; 0 chooses a free port [default: a
-    /// free port if the masters have TLS and no --web-url]
+    /// Serve the page on this port of 127.0.0.1, even if the cluster needs no proxy; 0 chooses a
+    /// free port [default: a free port if the masters have TLS and no --web-url]
     #[arg(long, value_name = "PORT")]
     port: Option<u16>,
 
-    /// Print a link to a master and exit, without a proxy. For scripts, and for masters whose certificate browsers
-    /// already accept.
+    /// Print a link to a master and exit, without a proxy. For scripts, and for masters whose
+    /// certificate browsers already accept.
     #[arg(long, conflicts_with = "port")]
     direct: bool,
 }
@@ -60,7 +61,8 @@ struct Issued {
     ticket: Option<String>,
 }
 
-/// Prints a link. If the link leads to the proxy, serves the page until the user interrupts the command.
+/// Prints a link. If the link leads to the proxy, serves the page until the user interrupts the
+/// command.
 pub(crate) async fn ui(global: &Global, arguments: UiArguments) -> Result<(), Failure> {
     let (master, identity) = (global.connect().await?, global.identity()?);
     let is_encrypted = identity.is_encrypted();

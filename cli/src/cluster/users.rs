@@ -44,7 +44,8 @@ pub(crate) struct GrantFlags {
     #[arg(long, value_name = "SET", value_parser = permission_sets())]
     permissions: Option<PermissionSet>,
 
-    /// Roles that a developer works in, or that a viewer is limited to. The first role is the user's default.
+    /// Roles that a developer works in, or that a viewer is limited to. The first role is the
+    /// user's default.
     #[arg(long = "role", value_name = "ROLE,…", value_delimiter = ',')]
     roles: Option<Vec<String>>,
 

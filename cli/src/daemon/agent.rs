@@ -29,8 +29,8 @@ pub(crate) struct Flags {
     #[command(flatten)]
     pub(crate) agent: mezzo_agent::Flags,
 
-    /// Log level: error, warn, info, debug or trace, or directives such as `info,mezzo_agent=debug` [default:
-    /// RUST_LOG, or info]
+    /// Log level: error, warn, info, debug or trace, or directives such as `info,mezzo_agent=debug`
+    /// [default: RUST_LOG, or info]
     #[arg(long, alias = "log_level", env = "MEZZO_LOG_LEVEL", value_name = "LEVEL")]
     log_level: Option<String>,
 
@@ -132,8 +132,8 @@ struct StoreArguments {
     work_dir: PathBuf,
 }
 
-/// Runs the subcommand or, without a subcommand, runs the agent until it is interrupted or SIGUSR1 removes it from the
-/// cluster.
+/// Runs the subcommand or, without a subcommand, runs the agent until it is interrupted or SIGUSR1
+/// removes it from the cluster.
 pub(crate) async fn run(global: &Global, flags: Flags) -> Result<(), Failure> {
     match flags.task {
         Some(AgentCommand::PrepareShutdown(arguments)) => return arguments.run().await,

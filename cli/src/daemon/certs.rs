@@ -79,9 +79,10 @@ pub(crate) fn certs(arguments: &CertsArguments) -> Result<(), Failure> {
     print_text(&format!("{}\n", flags.collect::<Vec<_>>().join(" ")))
 }
 
-/// Creates `dir`, and applies the same permission checks as for a daemon's directory. A user who can change `dir` could
-/// put their own CA there, and then run tasks as root. If the checks pass but `dir` or a parent is group-writable or
-/// belongs to another non-root user, returns the first such directory.
+/// Creates `dir`, and applies the same permission checks as for a daemon's directory. A user who
+/// can change `dir` could put their own CA there, and then run tasks as root. If the checks pass
+/// but `dir` or a parent is group-writable or belongs to another non-root user, returns the first
+/// such directory.
 pub(crate) fn check_directory(dir: &Path) -> Result<Option<PathBuf>, Failure> {
     create_and_check(dir, create_owner_writable).map_err(|error| match error {
         DirectoryError::Io(error) => write_failure(dir, &error),
@@ -96,8 +97,8 @@ pub(crate) fn replaceable_message(path: &Path) -> String {
     format!("other users can change '{}', so they could replace the certificates", path.display())
 }
 
-/// Issues a certificate for `principal`, after creating the CA if `dir` has no CA yet. Returns the paths of the
-/// files.
+/// Issues a certificate for `principal`, after creating the CA if `dir` has no CA yet. Returns the
+/// paths of the files.
 pub(crate) fn issue(
     dir: &Path,
     principal: &str,

@@ -34,8 +34,8 @@ Without root, the cluster serves only you, and runs plain commands and apps with
 Ctrl-C stops the tasks, then the agent and the master; a second Ctrl-C exits immediately. The \
 data is kept for the next `mezzo dev`, which starts the apps and services again.")]
 pub(crate) struct DevFlags {
-    /// Data directory. As root, avoid home directories, because tasks of other users need access to it [default:
-    /// /var/lib/mezzo/dev, or ~/.local/state/mezzo/dev without root]
+    /// Data directory. As root, avoid home directories, because tasks of other users need access to
+    /// it [default: /var/lib/mezzo/dev, or ~/.local/state/mezzo/dev without root]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
 
@@ -63,27 +63,29 @@ pub(crate) struct DevFlags {
     #[arg(long, default_value_t = 0)]
     service_port: u16,
 
-    /// Encrypt all connections and require client certificates. Creates certificates for the daemons
-    /// and you in the data directory, and prints how to use yours.
+    /// Encrypt all connections and require client certificates. Creates certificates for the
+    /// daemons and you in the data directory, and prints how to use yours.
     #[arg(long)]
     tls: bool,
 
-    /// Resources available to tasks, such as `cpus:4;mem:8192`. Omitted resources are detected. The ports default
-    /// to 1024-32000, without those of the daemons.
+    /// Resources available to tasks, such as `cpus:4;mem:8192`. Omitted resources are detected. The
+    /// ports default to 1024-32000, without those of the daemons.
     #[arg(long)]
     resources: Option<String>,
 
-    /// YAML file with the Docker volume plugins and options that each role may use [default: no external volumes]
+    /// YAML file with the Docker volume plugins and options that each role may use [default: no
+    /// external volumes]
     #[arg(long, value_name = "FILE")]
     volume_drivers: Option<PathBuf>,
 
-    /// Log level: error, warn, info, debug or trace, or directives such as `info,mezzo_agent=debug` [default:
-    /// RUST_LOG, or warn]
+    /// Log level: error, warn, info, debug or trace, or directives such as `info,mezzo_agent=debug`
+    /// [default: RUST_LOG, or warn]
     #[arg(long, value_name = "LEVEL")]
     log_level: Option<String>,
 }
 
-/// TLS flags (certificate, key and CA) of the daemons and of the user's CLI commands. Empty without `--tls`.
+/// TLS flags (certificate, key and CA) of the daemons and of the user's CLI commands. Empty without
+/// `--tls`.
 #[derive(Debug, Default)]
 struct Identities {
     master: IdentityFlags,
@@ -96,8 +98,8 @@ struct Identities {
 impl Identities {
     fn create(directory: &Path) -> Result<Self, Failure> {
         let hint = |failure: Failure| failure.hint("choose another directory with --data-dir DIR");
-        // Unlike `mezzo certs`, also reject the directory if it or a parent is group-writable or belongs to another
-        // non-root user, as a home directory does.
+        // Unlike `mezzo certs`, also reject the directory if it or a parent is group-writable or
+        // belongs to another non-root user, as a home directory does.
         if let Some(insecure_dir) = certs::check_directory(directory).map_err(hint)? {
             return Err(hint(Failure::new(certs::replaceable_message(&insecure_dir))));
         }
@@ -182,8 +184,9 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
     let app_url = server.url();
     let router_port = server.flags().router_port;
     let https_port = server.flags().router_https_port.unwrap_or_default();
-    // Use the configured ports. The bound ports can differ between runs, and an agent refuses to recover if it has
-    // lost a port. For that reason the HTTPS port, which 0.2 offers, stays on offer.
+    // Use the configured ports. The bound ports can differ between runs, and an agent refuses to
+    // recover if it has lost a port. For that reason the HTTPS port, which 0.2 offers, stays on
+    // offer.
     let daemon_ports = [flags.port, flags.agent_port, flags.app_port, flags.router_port];
     let flags =
         DevFlags { resources: Some(with_ports(flags.resources.as_deref(), daemon_ports)), ..flags };
@@ -207,7 +210,8 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
             .map_err(|error| Failure::of(&error))
     });
     let started = tokio::select! {
-        // Both arms are cancel-safe: cancelling either wait loses neither the agent's address nor a signal.
+        // Both arms are cancel-safe: cancelling either wait loses neither the agent's address nor a
+        // signal.
         address = async { scheduler.ready().await?; services.ready().await?; agent.ready().await } => address.map(Some),
         _ = interrupts.next() => Ok(None),
     };
@@ -234,8 +238,8 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
     }
     if let Ok(Some(_)) = started {
         tokio::select! {
-            // All arms are cancel-safe: if `wait()` is cancelled here, a later call still returns the daemon's
-            // exit result.
+            // All arms are cancel-safe: if `wait()` is cancelled here, a later call still returns
+            // the daemon's exit result.
             _ = interrupts.next() => {}
             result = master.wait() => {
                 agent.stop(Shutdown::Stop).await?;
@@ -316,8 +320,8 @@ impl<S> Daemon<S> {
     /// Stops the daemon and waits for it to exit.
     async fn stop(&mut self, message: S) -> Result<(), Failure> {
         if let Some(stop) = self.stop.take() {
-            // Ignore the error: sending fails only if the daemon has already exited, and `wait` below returns
-            // its exit result.
+            // Ignore the error: sending fails only if the daemon has already exited, and `wait`
+            // below returns its exit result.
             let _ = stop.send(message);
         }
         self.wait().await
@@ -378,12 +382,13 @@ fn agent_flags(
         path_flag("--work-dir=", &directory.join("agent")),
         path_flag("--runtime-dir=", &directory.join("run")),
         format!("--cgroups-root={}", cgroups_root(directory)).into(),
-        // Let tasks use any host path. A restriction would protect nothing, because a `mezzo dev` cluster lets tasks
-        // run as root.
+        // Let tasks use any host path. A restriction would protect nothing, because a `mezzo dev`
+        // cluster lets tasks run as root.
         "--allowed-host-paths=/:idmap".into(),
         "--image-local-dirs=/".into(),
         "--allow-privileged".into(),
-        // Docker often blocks forwarding on a developer's machine, but local clients still reach the tasks.
+        // Docker often blocks forwarding on a developer's machine, but local clients still reach
+        // the tasks.
         "--tolerate-broken-networks".into(),
         // Recover the tasks of a previous run that offered fewer ports.
         "--reconfiguration-policy=additive".into(),
@@ -459,8 +464,9 @@ fn path_flag(name: &str, path: &Path) -> OsString {
     option
 }
 
-/// Returns the name of the cluster's root cgroup, which contains a hash (FNV-1a) of the data directory's path. Clusters
-/// with different directories thus get separate cgroups, and a restarted cluster gets the same name again.
+/// Returns the name of the cluster's root cgroup, which contains a hash (FNV-1a) of the data
+/// directory's path. Clusters with different directories thus get separate cgroups, and a restarted
+/// cluster gets the same name again.
 fn cgroups_root(directory: &Path) -> String {
     let hash =
         directory.as_os_str().as_encoded_bytes().iter().fold(0x811c_9dc5_u32, |hash, byte| {
@@ -476,8 +482,8 @@ fn welcome(
     directory: &Path,
     user: &IdentityFlags,
 ) -> String {
-    // With `--tls`, the suggested commands need the client's private key. Only root can read that key, so tell the user
-    // to run them as root.
+    // With `--tls`, the suggested commands need the client's private key. Only root can read that
+    // key, so tell the user to run them as root.
     let as_root = if user.tls_key.is_some() && !is_rootless() { ", as root" } else { "" };
     let web = match user.tls_ca {
         Some(_) => "run `mezzo ui` with the variables below".to_owned(),

@@ -29,8 +29,8 @@ Checks cgroups, eBPF, disk quotas, forwarding, the tunnel, certificates, connect
 daemon that is set up on this machine. Running daemons and tasks are not affected. Run it as root. \
 Exits with 1 if a check reports an error.")]
 pub(crate) struct DoctorArguments {
-    /// Subcommand and flags of a daemon that you start by hand, such as `agent --ip 10.0.0.2` [default: the settings
-    /// of this machine's daemons]
+    /// Subcommand and flags of a daemon that you start by hand, such as `agent --ip 10.0.0.2`
+    /// [default: the settings of this machine's daemons]
     #[arg(last = true, value_name = "DAEMON")]
     daemon: Vec<OsString>,
 

@@ -31,13 +31,13 @@ pub(crate) struct Flags {
     #[arg(conflicts_with = "initial_cluster", help_heading = "High availability")]
     join: Vec<String>,
 
-    /// The credential and TLS flags that all `mezzo` commands share. They are declared again here, so that the master
-    /// can read them from `MEZZO_MASTER_…` variables.
+    /// The credential and TLS flags that all `mezzo` commands share. They are declared again here,
+    /// so that the master can read them from `MEZZO_MASTER_…` variables.
     #[command(flatten, next_help_heading = "Connection")]
     identity: IdentityFlags,
 
-    /// Log level: error, warn, info, debug or trace, or directives such as `info,mezzo_master=debug` [default:
-    /// RUST_LOG, or info]
+    /// Log level: error, warn, info, debug or trace, or directives such as
+    /// `info,mezzo_master=debug` [default: RUST_LOG, or info]
     #[arg(long, alias = "log_level", value_name = "LEVEL", help_heading = "Logging")]
     log_level: Option<String>,
 
@@ -138,7 +138,8 @@ Without --yes-lose-what-the-others-had, the command only reports what this maste
         )]
         work_dir: PathBuf,
 
-        /// Perform the recovery and accept the data loss. Without this flag the command only reports.
+        /// Perform the recovery and accept the data loss. Without this flag the command only
+        /// reports.
         #[arg(long)]
         yes_lose_what_the_others_had: bool,
     },
@@ -187,7 +188,8 @@ fn recover(work_dir: &Path, accept_loss: bool) -> Result<(), Failure> {
 }
 
 async fn serve(flags: mezzo_master::Flags, log_level: Option<String>) -> Result<(), Failure> {
-    // The schedulers run as the master's user, and must not reach its memory or the CA's key through `/proc`.
+    // The schedulers run as the master's user, and must not reach its memory or the CA's key
+    // through `/proc`.
     nix::sys::prctl::set_dumpable(false)
         .map_err(|error| Failure::from_error("could not protect the master's memory", &error))?;
     init_logging(log_level.as_deref()).map_err(|error| Failure::of(&error))?;

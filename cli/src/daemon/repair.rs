@@ -5,9 +5,9 @@ use std::fmt::Display;
 use crate::output::failure::Failure;
 use crate::output::print_text;
 
-/// Prints the report of a store check or repair. Fails unless the store is intact or was `replaced` by a
-/// repaired store, so that scripts get a non-zero exit code. The error's hint suggests `--yes`, unless
-/// `other_hint` is given.
+/// Prints the report of a store check or repair. Fails unless the store is intact or was `replaced`
+/// by a repaired store, so that scripts get a non-zero exit code. The error's hint suggests
+/// `--yes`, unless `other_hint` is given.
 pub(crate) fn print(
     report: &impl Display,
     is_intact: bool,

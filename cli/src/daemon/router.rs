@@ -31,13 +31,13 @@ pub(crate) struct RouterFlags {
     #[command(flatten)]
     pub(crate) router: mezzo_router_daemon::Flags,
 
-    /// Exit at once on SIGTERM, and leave a child process to finish the open requests beside the next router. systemd
-    /// needs KillMode=process and NotifyAccess=all.
+    /// Exit at once on SIGTERM, and leave a child process to finish the open requests beside the
+    /// next router. systemd needs KillMode=process and NotifyAccess=all.
     #[arg(long, help_heading = "Availability")]
     background_drain: bool,
 
-    /// Log level: error, warn, info, debug or trace, or directives such as `info,mezzo_router=debug` [default:
-    /// RUST_LOG, or info]
+    /// Log level: error, warn, info, debug or trace, or directives such as
+    /// `info,mezzo_router=debug` [default: RUST_LOG, or info]
     #[arg(long, value_name = "LEVEL", help_heading = "Monitoring")]
     log_level: Option<String>,
 }

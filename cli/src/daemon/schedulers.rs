@@ -39,8 +39,8 @@ pub(crate) struct ServiceFlags {
 
 #[derive(Debug, clap::Args)]
 struct Logging {
-    /// Log level: error, warn, info, debug or trace, or directives such as `info,mezzo_sdk=debug` [default:
-    /// RUST_LOG, or info]
+    /// Log level: error, warn, info, debug or trace, or directives such as `info,mezzo_sdk=debug`
+    /// [default: RUST_LOG, or info]
     #[arg(long, value_name = "LEVEL", help_heading = "Logging")]
     log_level: Option<String>,
 }

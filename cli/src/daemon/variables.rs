@@ -4,11 +4,11 @@ use std::env::var_os;
 
 use clap::Arg;
 
-/// Adds the environment variable to a master flag: `--work-dir` gets `MEZZO_MASTER_WORK_DIR`. The agent's
-/// variables lack the `MASTER_` part, so both daemons can share an environment.
+/// Adds the environment variable to a master flag: `--work-dir` gets `MEZZO_MASTER_WORK_DIR`. The
+/// agent's variables lack the `MASTER_` part, so both daemons can share an environment.
 ///
-/// A few flags have a variable that several programs read, such as `MEZZO_TLS_CERT`. That variable applies
-/// unless the master's own variable is set.
+/// A few flags have a variable that several programs read, such as `MEZZO_TLS_CERT`. That variable
+/// applies unless the master's own variable is set.
 pub(super) fn add_variable(flag: Arg) -> Arg {
     add_variable_of("MASTER", flag)
 }
@@ -29,7 +29,8 @@ mod tests {
 
     use crate::arguments::Arguments;
 
-    /// Variable names that no master flag may get, because the agent or the master's systemd unit already uses them.
+    /// Variable names that no master flag may get, because the agent or the master's systemd unit
+    /// already uses them.
     const RESERVED_VARIABLES: [&str; 2] = ["MEZZO_MASTER_USER", "MEZZO_MASTER_OPTIONS"];
 
     fn variables(command: &Command) -> BTreeSet<String> {
@@ -50,8 +51,8 @@ mod tests {
                 let expected = format!("MEZZO_MASTER_{}", name.to_uppercase().replace('-', "_"));
                 let variable = flag.get_env().map(|variable| variable.to_string_lossy());
                 assert_eq!(variable.as_deref(), Some(expected.as_str()), "--{name}");
-                // An environment variable holds a single string, so a repeatable flag needs a delimiter to take several
-                // values from it.
+                // An environment variable holds a single string, so a repeatable flag needs a
+                // delimiter to take several values from it.
                 let is_list = matches!(flag.get_action(), clap::ArgAction::Append);
                 assert!(!is_list || flag.get_value_delimiter().is_some(), "--{name}");
                 count += 1;

@@ -62,8 +62,8 @@ impl Failure {
         let mut next = Some(error);
         while let Some(cause) = next {
             let text = cause.to_string();
-            // Skip a cause that the previous cause already includes: network errors often repeat the text of their
-            // source.
+            // Skip a cause that the previous cause already includes: network errors often repeat
+            // the text of their source.
             let is_duplicate = self.causes.last().is_some_and(|last| last.contains(&text))
                 || self.message.contains(&text);
             if !is_duplicate && text != "transport error" {
@@ -78,7 +78,8 @@ impl Failure {
         self
     }
 
-    /// Marks the failure as one that a restart resolves. The program then re-executes itself with the same arguments.
+    /// Marks the failure as one that a restart resolves. The program then re-executes itself with
+    /// the same arguments.
     #[cfg(feature = "daemons")]
     pub(crate) fn with_restart(mut self) -> Self {
         self.needs_restart = true;
@@ -91,7 +92,8 @@ impl Failure {
         self.needs_restart
     }
 
-    /// Returns whether the request failed because no master could process it. Returns `false` if a master refused it.
+    /// Returns whether the request failed because no master could process it. Returns `false` if a
+    /// master refused it.
     pub(crate) fn is_master_unavailable(&self) -> bool {
         self.is_master_unavailable
     }
@@ -199,7 +201,8 @@ impl From<ConnectError> for Failure {
 
 impl From<OperatorError> for Failure {
     fn from(error: OperatorError) -> Self {
-        // Also treat code 500 as an unavailable master, because the SDK reports HTTP/2 protocol errors with that code.
+        // Also treat code 500 as an unavailable master, because the SDK reports HTTP/2 protocol
+        // errors with that code.
         let is_master_unavailable = matches!(
             &error,
             OperatorError::Lost { server: ServerKind::Master, .. }

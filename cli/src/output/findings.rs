@@ -56,7 +56,8 @@ impl Check {
         Finding { level: Level::Error, ..self.warning(message, remedy) }
     }
 
-    /// Reports a failure. Mezzo's messages give the next step after a semicolon; other messages get `default_remedy`.
+    /// Reports a failure. Mezzo's messages give the next step after a semicolon; other messages get
+    /// `default_remedy`.
     pub(crate) fn failed(self, level: Level, failure: &Failure, default_remedy: &str) -> Finding {
         let text = failure.to_string();
         let (problem, remedy) = text.split_once("; ").unwrap_or((&text, default_remedy));
@@ -65,7 +66,8 @@ impl Check {
     }
 }
 
-/// Limits the time of a request to `server`, so that a hung server does not hide the other findings.
+/// Limits the time of a request to `server`, so that a hung server does not hide the other
+/// findings.
 pub(crate) async fn in_time<T>(
     server: &str,
     request: impl Future<Output = Result<T, Failure>>,

@@ -10,7 +10,8 @@ const DETAILS: &str = "DETAILS";
 /// A row of a narrow table.
 pub(crate) struct NarrowRow<const N: usize> {
     pub(crate) cells: [String; N],
-    /// Free text for the last column. It gets an indented line of its own if it does not fit beside the cells.
+    /// Free text for the last column. It gets an indented line of its own if it does not fit beside
+    /// the cells.
     pub(crate) details: String,
 }
 
@@ -23,7 +24,8 @@ pub(crate) fn table<const N: usize>(headings: [&str; N], rows: &[NarrowRow<N>]) 
     std::iter::once(&head).chain(rows).map(|row| format_row(row, widths)).collect()
 }
 
-/// Returns the width of each column, or 0 for an omitted column. The widths and gaps add up to at most `total`.
+/// Returns the width of each column, or 0 for an omitted column. The widths and gaps add up to at
+/// most `total`.
 fn widths<const N: usize>(headings: [&str; N], rows: &[NarrowRow<N>], total: usize) -> [usize; N] {
     let mut widths = std::array::from_fn(|column| {
         let cells = rows.iter().map(|row| terminal::escape_name(&row.cells[column]));

@@ -1,5 +1,5 @@
-//! Escapes untrusted text for terminals. Names of frameworks, tasks and files, and task messages, may contain
-//! escape sequences that forge rows, change the title or hide output.
+//! Escapes untrusted text for terminals. Names of frameworks, tasks and files, and task messages,
+//! may contain escape sequences that forge rows, change the title or hide output.
 
 use std::borrow::Cow;
 
@@ -15,9 +15,11 @@ pub(crate) fn escape_lines(text: &str) -> Cow<'_, str> {
     escaped(text, |c| matches!(c, '\n' | '\t'), rust_escape)
 }
 
-/// Like [`escape_lines`], but for JSON text. JSON encoding alone leaves some control characters unescaped.
+/// Like [`escape_lines`], but for JSON text. JSON encoding alone leaves some control characters
+/// unescaped.
 pub(crate) fn escape_json(text: &str) -> Cow<'_, str> {
-    // One `\uXXXX` escape is enough: all characters that get escaped are below U+10000, so none needs a surrogate pair.
+    // One `\uXXXX` escape is enough: all characters that get escaped are below U+10000, so none
+    // needs a surrogate pair.
     escaped(text, |c| c == '\n', |c| format!("\\u{:04x}", u32::from(c)))
 }
 

@@ -16,7 +16,8 @@ pub(crate) struct Interrupts {
     hangup: Signal,
 }
 
-/// Listens for the events that ask a program to stop: Ctrl-C, Ctrl-Break and the closing of the console.
+/// Listens for the events that ask a program to stop: Ctrl-C, Ctrl-Break and the closing of the
+/// console.
 #[cfg(windows)]
 #[derive(Debug)]
 pub(crate) struct Interrupts {

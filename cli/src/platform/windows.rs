@@ -15,12 +15,13 @@ use tokio::io::{AsyncWrite, Stdin};
 use super::utf8_decoder::Utf8Decoder;
 use crate::output::failure::Failure;
 
-/// Time to wait for the runtime's threads before exiting. Wine can lose the exit code if a thread ends during the exit.
+/// Time to wait for the runtime's threads before exiting. Wine can lose the exit code if a thread
+/// ends during the exit.
 pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(250);
 /// Stack size of the program, as on Linux. The main thread gets as little as 1 MiB on Windows.
 const STACK_BYTES: usize = 8 << 20;
-/// Time between two checks of the console's size. Windows reports a change only to programs that read key events
-/// instead of text.
+/// Time between two checks of the console's size. Windows reports a change only to programs that
+/// read key events instead of text.
 const WINDOW_INTERVAL: Duration = Duration::from_millis(250);
 
 // Flags of `SetConsoleMode`.
@@ -84,8 +85,8 @@ fn output(stream: impl Write + AsHandle + Send + Unpin + 'static) -> io::Result<
     Ok(Box::new(File::from_std(stream.as_handle().try_clone_to_owned()?.into())))
 }
 
-/// Writes a task's output to the console. The console would read plain bytes in its legacy code page. The standard
-/// streams convert to UTF-16 instead, but refuse invalid UTF-8.
+/// Writes a task's output to the console. The console would read plain bytes in its legacy code
+/// page. The standard streams convert to UTF-16 instead, but refuse invalid UTF-8.
 struct ConsoleWriter<W> {
     stream: W,
     decoder: Utf8Decoder,
@@ -133,8 +134,8 @@ impl WindowChanges {
     }
 }
 
-/// Makes the console pass on every key as a Unix terminal does, including Ctrl-C and the arrow keys, until the value is
-/// dropped.
+/// Makes the console pass on every key as a Unix terminal does, including Ctrl-C and the arrow
+/// keys, until the value is dropped.
 pub(crate) struct RawMode {
     console: ConsoleMode,
     previous: u32,

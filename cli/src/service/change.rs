@@ -94,7 +94,8 @@ impl Change {
     }
 }
 
-/// Updates `status` until its plans have ended. Plans that had failed or were paused before do not count.
+/// Updates `status` until its plans have ended. Plans that had failed or were paused before do not
+/// count.
 async fn wait(
     client: &Client,
     status: &mut ServiceStatus,

@@ -98,7 +98,8 @@ pub(super) struct Create {
     /// Name of the service [default: the name of the package]
     #[arg(long, value_parser = parse_name)]
     pub(super) name: Option<String>,
-    /// Set of defaults. `dev` fits one small machine, and creates the services that the package needs.
+    /// Set of defaults. `dev` fits one small machine, and creates the services that the package
+    /// needs.
     #[arg(long)]
     pub(super) profile: Option<String>,
     /// Allow a system that accepts clients without a password.
@@ -140,7 +141,8 @@ pub(super) struct Delete {
     /// Also delete the volumes with all data. This cannot be undone.
     #[arg(long)]
     pub(super) data: bool,
-    /// Forget a service whose deletion waits for an agent, or whose key is lost. Its remaining volumes stay on their agents.
+    /// Forget a service whose deletion waits for an agent, or whose key is lost. Its remaining
+    /// volumes stay on their agents.
     #[arg(long, requires = "data")]
     pub(super) force: bool,
 }

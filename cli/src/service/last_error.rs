@@ -1,6 +1,7 @@
 //! Finds the error of a failed server in its output.
 //!
-//! The client reads the output, and not the scheduler, because the output needs the permission to read logs.
+//! The client reads the output, and not the scheduler, because the output needs the permission to
+//! read logs.
 
 use futures::future::join_all;
 use mezzo_sdk::v1::Task;
@@ -21,10 +22,12 @@ const TAIL_BYTES: i64 = 32 << 10;
 
 const LINE_CHARS_MAX: usize = 300;
 
-/// Number of adjacent error lines to show. MySQL, for example, follows the cause with a line that only says `Aborting`.
+/// Number of adjacent error lines to show. MySQL, for example, follows the cause with a line that
+/// only says `Aborting`.
 const LINES_MAX: usize = 2;
 
-/// Returns a sentence for each error line. Omits output that cannot be read, because the status names the task anyway.
+/// Returns a sentence for each error line. Omits output that cannot be read, because the status
+/// names the task anyway.
 pub(super) async fn of_nodes(client: &Client, status: &ServiceStatus) -> Vec<String> {
     let nodes = status.nodes.iter();
     let failed = nodes.filter_map(|node| Some((&node.name, node.failed_task.as_ref()?)));
@@ -71,7 +74,8 @@ async fn tail(agent: &Agent, task: &Task, path: &str) -> Result<String, Failure>
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// Returns the last lines that mention an error, or else the last line. The indented lines of stack traces are skipped.
+/// Returns the last lines that mention an error, or else the last line. The indented lines of stack
+/// traces are skipped.
 fn error_lines<'a>(stdout: &'a str, stderr: &'a str) -> Vec<&'a str> {
     let is_error = |line: &&str| {
         let line = line.to_lowercase();

@@ -37,7 +37,8 @@ impl Row for ParameterRow {
     }
 }
 
-/// Reads a path. A plain name always means a built-in package, whatever the working directory contains.
+/// Reads a path. A plain name always means a built-in package, whatever the working directory
+/// contains.
 pub(super) fn source(text: String) -> Result<PackageSource, Failure> {
     if text.contains('.') || text.contains(std::path::is_separator) {
         read(Path::new(&text)).map(PackageSource::Files)

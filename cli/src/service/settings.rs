@@ -11,7 +11,8 @@ pub(super) struct Settings {
     /// Value of a parameter. May be repeated.
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse_setting)]
     set: Vec<(String, String)>,
-    /// File with the value of a parameter, such as a password, or - for standard input. May be repeated.
+    /// File with the value of a parameter, such as a password, or - for standard input. May be
+    /// repeated.
     #[arg(long, value_name = "NAME=FILE", value_parser = parse_setting)]
     set_file: Vec<(String, String)>,
 }

@@ -93,18 +93,19 @@ pub(crate) async fn explain(global: &Global, command: ExplainCommand) -> Result<
     Ok(())
 }
 
-/// One row of the output. It covers one framework in one role, and a group of agents that share the same reason for
-/// being offered, or not offered, to that framework.
+/// One row of the output. It covers one framework in one role, and a group of agents that share the
+/// same reason for being offered, or not offered, to that framework.
 #[derive(Debug, PartialEq, Serialize)]
 struct ExplanationRow {
     framework: String,
     role: String,
-    /// Number of frameworks that the allocator considers before this framework; null if this framework wants no offers.
+    /// Number of frameworks that the allocator considers before this framework; null if this
+    /// framework wants no offers.
     before: Option<u64>,
     weight: f64,
     dominant_resource: Option<String>,
-    /// Dominant share as in DRF: the fraction of the cluster's `dominant_resource` that the framework holds in this
-    /// role, from 0 to 1.
+    /// Dominant share as in DRF: the fraction of the cluster's `dominant_resource` that the
+    /// framework holds in this role, from 0 to 1.
     dominant_share: f64,
     /// The quotas of the role and its ancestors, if any.
     quota: Option<String>,
@@ -113,7 +114,8 @@ struct ExplanationRow {
     example_agent_id: Option<String>,
     #[serde(flatten)]
     policy: PolicyFields,
-    /// Why the master has not yet evicted tasks for the framework; null if preemption does not apply.
+    /// Why the master has not yet evicted tasks for the framework; null if preemption does not
+    /// apply.
     preemption: Option<String>,
 }
 
@@ -203,8 +205,8 @@ fn describe_holder(holder: &OfferHolder) -> String {
     format!("{framework} holds {offers}, unanswered for up to {held_for_seconds:.1} s")
 }
 
-/// Returns the reason why a framework gets no offers. Used when the master's explanation lists no agents for the
-/// framework.
+/// Returns the reason why a framework gets no offers. Used when the master's explanation lists no
+/// agents for the framework.
 fn no_offers_reason(claim: &Claim, explanation: &ExplainResponse, about_agent: bool) -> String {
     match claim.standing() {
         Standing::Suppressed => "the framework suppressed offers; it must call REVIVE".to_owned(),
@@ -246,7 +248,8 @@ fn reason(verdict: &AgentsVerdict) -> String {
     text.to_owned()
 }
 
-/// Formats the quotas that apply to `role`. If there are several, each starts with the name of its role.
+/// Formats the quotas that apply to `role`. If there are several, each starts with the name of its
+/// role.
 fn format_quotas(role: &str, quotas: &[ConsumedQuota]) -> Option<String> {
     let named = |quota: &&ConsumedQuota| format!("{}: {}", quota.role, format_quota(quota));
     match Vec::from_iter(quotas.iter().filter(|quota| is_same_or_subrole(role, &quota.role)))

@@ -65,7 +65,8 @@ pub(crate) async fn fs(global: &Global, arguments: &FsArguments) -> Result<(), F
                  its task has ended",
             ));
         }
-        // The agent refuses a file with the same status as, for example, a directory with too many entries.
+        // The agent refuses a file with the same status as, for example, a directory with too many
+        // entries.
         Err(error @ OperatorError::Refused { code: 400, .. }) if !arguments.path.is_empty() => {
             error
         }
@@ -82,7 +83,8 @@ pub(crate) async fn fs(global: &Global, arguments: &FsArguments) -> Result<(), F
 /// Copies a file or directory from or to a task.
 pub(crate) async fn cp(global: &Global, arguments: &CpArguments) -> Result<(), Failure> {
     let CpArguments { from, to, filter } = arguments;
-    // One side must be remote. So after a local source, `/shop/web:PATH` names an app despite its slashes.
+    // One side must be remote. So after a local source, `/shop/web:PATH` names an app despite its
+    // slashes.
     let is_upload = !is_remote(from) && Path::new(from).exists() && to.contains(':');
     // As in scp, `TASK:` means the default directory.
     let lacks_path = to.ends_with(':') && (is_upload || !to.contains(is_separator));
@@ -114,8 +116,9 @@ pub(crate) async fn cp(global: &Global, arguments: &CpArguments) -> Result<(), F
     }
 }
 
-/// Returns whether to use the agent's file API, which needs neither a running task nor the permission to run commands.
-/// A file that the agent does not find may be in a volume, which only the running task sees.
+/// Returns whether to use the agent's file API, which needs neither a running task nor the
+/// permission to run commands. A file that the agent does not find may be in a volume, which only
+/// the running task sees.
 async fn is_sandbox_file(agent: &Agent, task: &Task, path: &str) -> bool {
     if path.starts_with('/') {
         return false;
@@ -124,7 +127,8 @@ async fn is_sandbox_file(agent: &Agent, task: &Task, path: &str) -> bool {
     listing.is_err_and(|error| !error.is_not_found() || is_terminal(task.state()))
 }
 
-/// Returns whether an argument can mean `TASK:PATH`. Task ids contain no slash. On Windows, `C:` is a drive.
+/// Returns whether an argument can mean `TASK:PATH`. Task ids contain no slash. On Windows, `C:` is
+/// a drive.
 fn is_remote(argument: &str) -> bool {
     let has_drive = matches!(Path::new(argument).components().next(), Some(Component::Prefix(_)));
     !has_drive && splits(argument).next().is_some_and(|(task, _)| !task.contains(is_separator))
@@ -156,8 +160,9 @@ async fn open(lookup: &Lookup<'_>, word: &str) -> Result<(Agent, Task), Failure>
     Ok((lookup.master.agent(&agent).await?, task))
 }
 
-/// Splits `TASK:PATH` and opens the task's sandbox. Both parts may contain colons, so several splits are possible. A
-/// split that gives a task's full id or name is preferred to one that gives an id prefix.
+/// Splits `TASK:PATH` and opens the task's sandbox. Both parts may contain colons, so several
+/// splits are possible. A split that gives a task's full id or name is preferred to one that gives
+/// an id prefix.
 async fn open_file<'a>(
     global: &Global,
     from: &'a str,
@@ -201,8 +206,9 @@ fn destination(to: &Path, path: &str) -> PathBuf {
     }
 }
 
-/// Creates a temporary file next to `to`, to be renamed once complete. Other users may have write access to the
-/// directory (as with `/tmp`), so the name is random and an existing file is never reused.
+/// Creates a temporary file next to `to`, to be renamed once complete. Other users may have write
+/// access to the directory (as with `/tmp`), so the name is random and an existing file is never
+/// reused.
 fn temporary_next_to(to: &Path) -> std::io::Result<NamedTempFile> {
     let directory = to.parent().filter(|parent| !parent.as_os_str().is_empty());
     let mut builder = tempfile::Builder::new();
@@ -211,8 +217,9 @@ fn temporary_next_to(to: &Path) -> std::io::Result<NamedTempFile> {
     builder.prefix(".mezzo-cp-").tempfile_in(directory.unwrap_or(Path::new(".")))
 }
 
-/// Returns the path under which the agent's file API serves a file in the task's sandbox. The sandbox belongs to the
-/// task's executor. A command task has no executor id, and its sandbox is named after the task.
+/// Returns the path under which the agent's file API serves a file in the task's sandbox. The
+/// sandbox belongs to the task's executor. A command task has no executor id, and its sandbox is
+/// named after the task.
 fn virtual_path(task: &Task, path: &str) -> String {
     let framework = &task.framework_id.value;
     let executor = task.executor_id.as_ref().map_or(&task.task_id.value, |id| &id.value);
@@ -239,7 +246,8 @@ async fn print(reader: FileReader, request: FileRequest) -> Result<(), Failure> 
     copy(reader, request, platform::stdout()?, Failure::from).await.map(drop)
 }
 
-/// Copies a sandbox file to `sink` and returns the number of bytes. `write_failure` describes an error of `sink`.
+/// Copies a sandbox file to `sink` and returns the number of bytes. `write_failure` describes an
+/// error of `sink`.
 async fn copy(
     mut reader: FileReader,
     request: FileRequest,

@@ -14,15 +14,16 @@ use crate::task::gaps::Cursor;
 /// Pause between attempts to reach an unavailable agent, for example during its restart.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// Time to wait for an unavailable agent: `RETRY_TIMEOUT_AFTER_END` once the task has ended, `RETRY_TIMEOUT` while it runs.
+/// Time to wait for an unavailable agent: `RETRY_TIMEOUT_AFTER_END` once the task has ended,
+/// `RETRY_TIMEOUT` while it runs.
 const RETRY_TIMEOUT_AFTER_END: Duration = Duration::from_secs(10);
 const RETRY_TIMEOUT: Duration = Duration::from_secs(600);
-/// Maximum number of consecutive connection attempts that the agent may reject as unauthenticated. Each attempt uses a
-/// new access token from the master. Retrying helps, because an agent that has just registered may briefly reject
-/// tokens.
+/// Maximum number of consecutive connection attempts that the agent may reject as unauthenticated.
+/// Each attempt uses a new access token from the master. Retrying helps, because an agent that has
+/// just registered may briefly reject tokens.
 const TOKEN_ATTEMPTS_MAX: u32 = 10;
-/// Time that an agent must be unavailable before a warning is printed. A normal agent restart is shorter, so it causes
-/// no warning.
+/// Time that an agent must be unavailable before a warning is printed. A normal agent restart is
+/// shorter, so it causes no warning.
 const WARN_AFTER: Duration = Duration::from_secs(10);
 
 /// The reason why copying a file from a task's sandbox stopped before the end.
@@ -42,7 +43,8 @@ pub(crate) enum CopyError {
 #[derive(Debug)]
 pub(crate) struct TaskEnd {
     pub(crate) has_ended: watch::Receiver<bool>,
-    /// Time limit of each answer after the end. Writes do not count, so a slow reader gets all output.
+    /// Time limit of each answer after the end. Writes do not count, so a slow reader gets all
+    /// output.
     pub(crate) answer_timeout: Duration,
 }
 
@@ -109,8 +111,8 @@ pub(crate) async fn copy(
         };
         retry.rejected_tokens =
             if failure.is_unauthenticated() { retry.rejected_tokens + 1 } else { 0 };
-        // Retry only errors that may be temporary. "Not found" is such an error: the master returns it for a restarting
-        // agent until the agent has registered again.
+        // Retry only errors that may be temporary. "Not found" is such an error: the master returns
+        // it for a restarting agent until the agent has registered again.
         let is_transient = failure.is_lost()
             || failure.is_not_found()
             || (1..TOKEN_ATTEMPTS_MAX).contains(&retry.rejected_tokens);
@@ -147,7 +149,8 @@ impl From<CopyError> for ReadError {
     }
 }
 
-/// Copies the file from the agent to `sink`. Advances `cursor`, so that a retry resumes where this call stopped.
+/// Copies the file from the agent to `sink`. Advances `cursor`, so that a retry resumes where this
+/// call stopped.
 async fn read(
     agent: &Agent,
     request: &FileRequest,

@@ -9,8 +9,9 @@ use crate::client::find::last_status_time;
 /// Key of the framework label that holds the number of instances of a `mezzo run`.
 pub(crate) const COUNT_LABEL: &str = "mezzo.instances";
 
-/// Returns the framework of the `mezzo run` with the name `wanted`, if it has instances left to launch. Returns `None` if
-/// the name also stands for another run, or for active tasks of another framework.
+/// Returns the framework of the `mezzo run` with the name `wanted`, if it has instances left to
+/// launch. Returns `None` if the name also stands for another run, or for active tasks of another
+/// framework.
 pub(crate) fn waiting_run<'f>(
     frameworks: &'f GetFrameworks,
     tasks: &GetTasks,
@@ -32,11 +33,11 @@ pub(crate) fn waiting_run<'f>(
     (launched.len() < count && foreign.iter().all(|task| is_terminal(task.state()))).then_some(id)
 }
 
-/// Returns the instances of the current or latest run with the name `wanted`, in the order of their numbers. `wanted`
-/// may also be their ids without the number.
+/// Returns the instances of the current or latest run with the name `wanted`, in the order of their
+/// numbers. `wanted` may also be their ids without the number.
 ///
-/// Returns `None` if `wanted` stands for a single task, or for active tasks of several frameworks. Call
-/// [`check_one_owner`](crate::client::find::check_one_owner) first.
+/// Returns `None` if `wanted` stands for a single task, or for active tasks of several frameworks.
+/// Call [`check_one_owner`](crate::client::find::check_one_owner) first.
 pub(crate) fn named<'t>(
     tasks: &'t GetTasks,
     wanted: &str,

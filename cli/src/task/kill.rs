@@ -58,8 +58,8 @@ pub(crate) async fn kill(global: &Global, arguments: KillArguments) -> Result<()
     report_outcome(&task.task_id.value, response)
 }
 
-/// Tears down a run that would otherwise launch its waiting instances in place of the killed instances. Returns whether
-/// it did.
+/// Tears down a run that would otherwise launch its waiting instances in place of the killed
+/// instances. Returns whether it did.
 async fn end_waiting_run(
     master: &Master,
     tasks: &GetTasks,

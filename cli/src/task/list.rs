@@ -131,8 +131,8 @@ pub(crate) fn pod_of(task: &v1::Task) -> Option<&str> {
     task.executor_id.as_ref().filter(|_| task.in_pod()).map(|id| id.value.as_str())
 }
 
-/// Iterates over all tasks. While a task of a removed framework shuts down, the master lists it both as an orphan task
-/// and as killed; only the orphan task is returned.
+/// Iterates over all tasks. While a task of a removed framework shuts down, the master lists it
+/// both as an orphan task and as killed; only the orphan task is returned.
 pub(crate) fn all_tasks(tasks: &GetTasks) -> impl Iterator<Item = &v1::Task> {
     fn key(task: &v1::Task) -> (&str, &str) {
         (&task.framework_id.value, &task.task_id.value)

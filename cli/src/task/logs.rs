@@ -24,14 +24,16 @@ use crate::task::run::failure_message;
 const LINE_BYTES: i64 = 128;
 /// Maximum number of bytes to read for `--tail`.
 const TAIL_BYTES_MAX: i64 = 64 << 20;
-/// Length at which a line of an instance is split, so that output without line breaks needs little memory.
+/// Length at which a line of an instance is split, so that output without line breaks needs little
+/// memory.
 const LINE_BYTES_MAX: usize = 64 << 10;
 /// Maximum number of instances for `--follow`. Each instance needs its own connections.
 const FOLLOWED_MAX: usize = 100;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct LogsArguments {
-    /// An app such as web, one of its instances such as web.2, or a task's id, name or id prefix. A name selects all instances.
+    /// An app such as web, one of its instances such as web.2, or a task's id, name or id prefix. A
+    /// name selects all instances.
     task: String,
 
     #[command(flatten)]
@@ -98,8 +100,8 @@ pub(crate) async fn logs(global: &Global, arguments: &LogsArguments) -> Result<(
     print_task(master, &task, agent, options, None).await
 }
 
-/// Prints the output of several tasks, with the task's id before each line. A task whose output cannot be read does not
-/// keep the other tasks from being printed.
+/// Prints the output of several tasks, with the task's id before each line. A task whose output
+/// cannot be read does not keep the other tasks from being printed.
 pub(crate) async fn print_instances(
     master: &Master,
     tasks: &[&Task],
@@ -141,7 +143,8 @@ pub(crate) async fn print_instances(
     }
 }
 
-/// Prints the task's output and, if the task failed, the cause. Looks up the task's agent unless it is given.
+/// Prints the task's output and, if the task failed, the cause. Looks up the task's agent unless it
+/// is given.
 async fn print_task(
     master: &Master,
     task: &Task,
@@ -177,8 +180,8 @@ async fn print(
     task: &Task,
     prefix: Option<&str>,
 ) -> Result<(), Failure> {
-    // Check that all files exist before copying any of them. If the agent is down, this check fails immediately,
-    // whereas `copy` would wait for the agent to come back.
+    // Check that all files exist before copying any of them. If the agent is down, this check fails
+    // immediately, whereas `copy` would wait for the agent to come back.
     let agent_client = master.agent(agent).await?;
     let mut copies = Vec::new();
     for (path, to_stderr) in options.files() {
@@ -221,7 +224,8 @@ async fn copy(
 ) -> Result<(), Failure> {
     let FileRequest { task_id, path, follow, .. } = source.request.clone();
     let (_ended_sender, has_ended) = watch::channel(!follow || has_ended);
-    // The files share a connection, so a slow reader of one file can delay the answers for another file.
+    // The files share a connection, so a slow reader of one file can delay the answers for another
+    // file.
     let end = follow::TaskEnd { has_ended, answer_timeout: Duration::MAX };
     let copied = match prefix {
         None if to_stderr => follow::copy(source, platform::stderr()?, end).await,
@@ -243,7 +247,8 @@ async fn copy(
     }
 }
 
-/// Copies lines, each with a prefix. The writes block, so that the lines of different instances do not mix.
+/// Copies lines, each with a prefix. The writes block, so that the lines of different instances do
+/// not mix.
 async fn prefix_lines(
     prefix: &str,
     reader: DuplexStream,
@@ -283,15 +288,16 @@ async fn offset_of_last_lines(
         let offset = i64::try_from(offset.unwrap_or_default()).unwrap_or(i64::MAX);
         match start_of_last_lines(&tail, lines) {
             Some(start) => return Ok(offset.saturating_add(start as i64)),
-            // Too few lines were found, but the whole file or `TAIL_BYTES_MAX` bytes have been read. Print all that was
-            // read.
+            // Too few lines were found, but the whole file or `TAIL_BYTES_MAX` bytes have been
+            // read. Print all that was read.
             None if (tail.len() as i64) < length || length == TAIL_BYTES_MAX => return Ok(offset),
             None => length = length.saturating_mul(8).min(TAIL_BYTES_MAX),
         }
     }
 }
 
-/// Returns the offset at which the last `lines` lines of `text` begin, or `None` if `text` has at most that many lines.
+/// Returns the offset at which the last `lines` lines of `text` begin, or `None` if `text` has at
+/// most that many lines.
 fn start_of_last_lines(text: &[u8], lines: u32) -> Option<usize> {
     let trimmed = text.strip_suffix(b"\n").unwrap_or(text);
     let newlines = trimmed.iter().enumerate().rev().filter(|(_, byte)| **byte == b'\n');

@@ -68,7 +68,8 @@ impl<'a> Lookup<'a> {
         Ok(app)
     }
 
-    /// Finds a task, which may have ended. Also returns its agent if only the agent remembers the task.
+    /// Finds a task, which may have ended. Also returns its agent if only the agent remembers the
+    /// task.
     pub(crate) async fn task(
         &self,
         word: &str,

@@ -26,8 +26,8 @@ pub(crate) struct ResizeArguments {
     #[arg(long, value_name = "N", group = "size", value_parser = positive_amount)]
     cpus: Option<f64>,
 
-    /// New memory request, in megabytes or with a unit, such as 1G. It is also the limit, unless the task has a separate
-    /// limit.
+    /// New memory request, in megabytes or with a unit, such as 1G. It is also the limit, unless
+    /// the task has a separate limit.
     #[arg(long, value_name = "SIZE", group = "size", value_parser = parse_memory)]
     mem: Option<f64>,
 

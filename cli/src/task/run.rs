@@ -55,10 +55,12 @@ pub(crate) use crate::task::run::network::{
     parse_allowed_role, parse_port as parse_published_port,
 };
 
-/// Failover timeout: tasks keep running this long after `mezzo run` crashes or loses its connection.
+/// Failover timeout: tasks keep running this long after `mezzo run` crashes or loses its
+/// connection.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Failover timeout with `--detach`. No scheduler reconnects, so this is the maximum lifetime of the tasks.
+/// Failover timeout with `--detach`. No scheduler reconnects, so this is the maximum lifetime of
+/// the tasks.
 const DETACHED_FAILOVER_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// Runs the tasks and returns the exit code of `mezzo run`.
@@ -78,8 +80,8 @@ pub(crate) async fn run(global: &Global, mut arguments: RunArguments) -> Result<
         .roles([role])
         .label(instances::COUNT_LABEL, arguments.instances.to_string())
         .hostname(platform::hostname().unwrap_or_else(|| "localhost".to_owned()));
-    // The master offers agents that have GPUs only to frameworks with the GPU_RESOURCES capability. Declare it only if
-    // the tasks need GPUs.
+    // The master offers agents that have GPUs only to frameworks with the GPU_RESOURCES capability.
+    // Declare it only if the tasks need GPUs.
     let framework = match arguments.gpus {
         0 => framework,
         _ => framework.capability(Capability::GpuResources),
@@ -88,8 +90,8 @@ pub(crate) async fn run(global: &Global, mut arguments: RunArguments) -> Result<
     let framework = if arguments.detach {
         framework
             .failover_timeout(DETACHED_FAILOVER_TIMEOUT)
-            // Opt out of TASK_KILLING updates. After `mezzo run` detaches, no scheduler acknowledges updates, and an
-            // unacknowledged TASK_KILLING would delay TASK_KILLED.
+            // Opt out of TASK_KILLING updates. After `mezzo run` detaches, no scheduler
+            // acknowledges updates, and an unacknowledged TASK_KILLING would delay TASK_KILLED.
             .without_capability(Capability::TaskKillingState)
     } else {
         framework.failover_timeout(FAILOVER_TIMEOUT)
@@ -111,10 +113,11 @@ pub(crate) async fn run(global: &Global, mut arguments: RunArguments) -> Result<
     Runner::new(global, &arguments, framework, calls, events, interrupts, batch).run().await
 }
 
-/// Rejects ids that an active task already uses, because `mezzo kill` and `mezzo logs` could not tell the tasks
-/// apart.
+/// Rejects ids that an active task already uses, because `mezzo kill` and `mezzo logs` could not
+/// tell the tasks apart.
 async fn check_names(global: &Global, batch: &Batch) -> Result<(), Failure> {
-    // Skip the check if listing fails: the user may be allowed to launch tasks but not to list them.
+    // Skip the check if listing fails: the user may be allowed to launch tasks but not to list
+    // them.
     let Ok(tasks) = global.connect().await?.tasks().await else { return Ok(()) };
     let conflicting_task = tasks
         .tasks

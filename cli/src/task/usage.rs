@@ -1,4 +1,5 @@
-//! `mezzo stats TASK` and `mezzo top`: resource usage of running tasks, as measured by their agents.
+//! `mezzo stats TASK` and `mezzo top`: resource usage of running tasks, as measured by their
+//! agents.
 
 pub(crate) mod amount;
 mod denial;

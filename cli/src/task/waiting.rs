@@ -1,5 +1,5 @@
-//! Tasks that wait for an offer. Only their `mezzo run` knows about them, so it publishes them in framework
-//! labels. `mezzo ps` reads the labels and shows why the tasks wait.
+//! Tasks that wait for an offer. Only their `mezzo run` knows about them, so it publishes them in
+//! framework labels. `mezzo ps` reads the labels and shows why the tasks wait.
 
 use mezzo_sdk::v1::FrameworkInfo;
 use mezzo_sdk::v1::master::response::get_agents::Agent;
@@ -25,7 +25,8 @@ pub(crate) struct WaitingTasks {
 }
 
 impl WaitingTasks {
-    /// Adds labels to `framework` that hold the number of waiting tasks and the resources that each task needs.
+    /// Adds labels to `framework` that hold the number of waiting tasks and the resources that each
+    /// task needs.
     pub(crate) fn add_labels(&self, framework: Framework) -> Framework {
         let Demand { cpus, mem_mb, disk_mb, ports, gpus } = self.demand;
         framework

@@ -132,7 +132,8 @@ fn master_takes_flags_from_variables_and_the_command_line_wins() {
         .env("MEZZO_MASTER_CLUSTER", "of-the-environment")
         .env("MEZZO_MASTER_ROOT_SUBMISSIONS", "true")
         .env("MEZZO_MASTER_FAIR_SHARING_EXCLUDED_RESOURCE_NAMES", "gpus,slots")
-        // Agents and masters both read this variable, but the master's own variable takes precedence.
+        // Agents and masters both read this variable, but the master's own variable takes
+        // precedence.
         .env("MEZZO_JSONP", "true")
         .env("MEZZO_ALLOWED_HOSTS", "shared.example.org")
         .env("MEZZO_MASTER_ALLOWED_HOSTS", "a.example.org,b.example.org")

@@ -176,8 +176,8 @@ async fn explains_oversized_task_and_exits_on_interrupt() {
     let stderr = child.stderr.take().expect("piped");
     let mut lines = BufReader::new(stderr).lines();
     let mut warnings = String::new();
-    // Check only the start of the warning. The rest lists the offers received so far, and offers may arrive after the
-    // first warning.
+    // Check only the start of the warning. The rest lists the offers received so far, and offers
+    // may arrive after the first warning.
     while let Some(line) = lines.next_line().await.expect("readable") {
         warnings.push_str(&line);
         warnings.push('\n');

@@ -1,9 +1,10 @@
 //! Authentication and TLS for clients and servers.
 //!
-//! A process has an [`Identity`]: a [`Credential`], a certificate, or both. A credential is a principal and its
-//! secret, sent by HTTP basic authentication as in Mesos; gRPC uses the same header. A certificate's subject is
-//! the principal. A server verifies these against its [`Credentials`] and trusted CAs, and attaches the
-//! [`Principal`] to the request. Realms, as in Mesos, define which endpoints require authentication.
+//! A process has an [`Identity`]: a [`Credential`], a certificate, or both. A credential is a
+//! principal and its secret, sent by HTTP basic authentication as in Mesos; gRPC uses the same
+//! header. A certificate's subject is the principal. A server verifies these against its
+//! [`Credentials`] and trusted CAs, and attaches the [`Principal`] to the request. Realms, as in
+//! Mesos, define which endpoints require authentication.
 //!
 //! | Module | Contents |
 //! |---|---|

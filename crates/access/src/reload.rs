@@ -1,7 +1,7 @@
 //! Files that a daemon reads again on SIGHUP.
 //!
-//! A signal addresses the whole process, so the list of files is global. Reading a file adds it to the list, and a
-//! daemon therefore cannot forget a file.
+//! A signal addresses the whole process, so the list of files is global. Reading a file adds it to
+//! the list, and a daemon therefore cannot forget a file.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
@@ -63,8 +63,8 @@ pub(crate) fn register(file: impl Reload + 'static) {
     files.push(Arc::new(file));
 }
 
-/// Reads the ACLs, credentials, token keys and certificates of this process again. Returns an error for each file whose
-/// previous content stays in effect. Blocks on the disk.
+/// Reads the ACLs, credentials, token keys and certificates of this process again. Returns an error
+/// for each file whose previous content stays in effect. Blocks on the disk.
 pub fn reload_files() -> Vec<ReloadError> {
     let files = FILES.lock().clone();
     files.iter().filter(|file| file.is_in_use()).filter_map(|file| file.reload().err()).collect()

@@ -11,20 +11,23 @@ use tokio_rustls::rustls::pki_types::CertificateDer;
 
 use crate::Fingerprint;
 
-/// The document that the leading master sends to all daemons. It lists no agents, so a new agent does not change it.
+/// The document that the leading master sends to all daemons. It lists no agents, so a new agent
+/// does not change it.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Roster {
     /// The `host:port` of each master.
     pub masters: Vec<String>,
     pub users: Users,
-    /// The keys of removed machines and users. Each entry is kept until its time, in seconds since 1970.
+    /// The keys of removed machines and users. Each entry is kept until its time, in seconds
+    /// since 1970.
     pub revoked_keys: BTreeMap<Fingerprint, u64>,
     /// The users and machines that were removed, by principal.
     pub cutoffs: BTreeMap<String, Cutoff>,
 }
 
-/// Revokes the sessions and agent tokens of a removed user. These name only a principal, which may be added again.
+/// Revokes the sessions and agent tokens of a removed user. These name only a principal, which may
+/// be added again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cutoff {
     /// The time at which the name was added again, in milliseconds since 1970.
@@ -33,7 +36,8 @@ pub struct Cutoff {
     pub until: u64,
 }
 
-/// The latest roster that this process has received; empty with an operator's own CA. Clones share it.
+/// The latest roster that this process has received; empty with an operator's own CA. Clones share
+/// it.
 #[derive(Debug, Clone, Default)]
 pub struct CurrentRoster {
     roster: watch::Sender<Arc<Roster>>,

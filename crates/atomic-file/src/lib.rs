@@ -1,4 +1,5 @@
-//! Replaces files atomically: write a [`Draft`], then commit it. Readers see either the old or the new content.
+//! Replaces files atomically: write a [`Draft`], then commit it. Readers see either the old or the
+//! new content.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -6,14 +7,14 @@ use std::path::Path;
 
 use tempfile::NamedTempFile;
 
-/// The future content of a file. Dropping a draft deletes it. A symbolic link at the path of the draft or of the file is
-/// replaced, never followed.
+/// The future content of a file. Dropping a draft deletes it. A symbolic link at the path of the
+/// draft or of the file is replaced, never followed.
 #[derive(Debug)]
 pub struct Draft(NamedTempFile);
 
 impl Draft {
-    /// Creates a draft beside `target` that only its owner can read. The name is random, so that several processes can
-    /// replace the same file.
+    /// Creates a draft beside `target` that only its owner can read. The name is random, so that
+    /// several processes can replace the same file.
     ///
     /// # Errors
     /// The directory is missing or not writable.
@@ -21,8 +22,8 @@ impl Draft {
         NamedTempFile::new_in(directory_of(target)).map(Self)
     }
 
-    /// Creates a draft at `path`, for a file with a single writer. The next draft replaces a draft that a crash has left.
-    /// The umask applies to `mode`.
+    /// Creates a draft at `path`, for a file with a single writer. The next draft replaces a draft
+    /// that a crash has left. The umask applies to `mode`.
     ///
     /// # Errors
     /// The directory is missing or not writable.
@@ -58,7 +59,8 @@ impl Draft {
         Ok(())
     }
 
-    /// Replaces `target` without waiting for the disk. After a power loss, the file may be old or incomplete.
+    /// Replaces `target` without waiting for the disk. After a power loss, the file may be old or
+    /// incomplete.
     ///
     /// # Errors
     /// The rename fails.

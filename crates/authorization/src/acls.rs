@@ -74,8 +74,8 @@ impl Default for Acls {
 impl FromStr for Acls {
     type Err = AclsError;
 
-    /// Parses ACLs from JSON. Unlike Mesos, rejects unknown fields: ignoring a misspelled list of rules could allow
-    /// what those rules deny.
+    /// Parses ACLs from JSON. Unlike Mesos, rejects unknown fields: ignoring a misspelled list of
+    /// rules could allow what those rules deny.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         serde_json::from_str::<UniqueKeys>(text).map_err(AclsError::Json)?;
         let fields: Map<String, Value> = serde_json::from_str(text).map_err(AclsError::Json)?;
@@ -129,7 +129,8 @@ impl Acls {
         Acls { permissive: false, json, ..Acls::default() }
     }
 
-    /// Returns ACLs that deny only the actions that [need a rule](Action::needs_rule), such as the container API.
+    /// Returns ACLs that deny only the actions that [need a rule](Action::needs_rule), such as the
+    /// container API.
     pub fn without_container_api() -> Self {
         let json = serde_json::json!({ "run_tasks": [] });
         Acls { lists: BTreeMap::from([(Action::RunTasks, Vec::new())]), json, ..Acls::default() }
@@ -170,8 +171,8 @@ impl Acls {
         self.authorize(principal, action, object).into_result(principal, object)
     }
 
-    /// Returns whether `principal` may perform `action` on `object`. A missing principal means an anonymous
-    /// caller; a missing object means all objects.
+    /// Returns whether `principal` may perform `action` on `object`. A missing principal means an
+    /// anonymous caller; a missing object means all objects.
     pub fn allow(&self, principal: Option<&str>, action: Action, object: Option<&str>) -> bool {
         self.authorize(principal, action, object).is_allowed
     }
@@ -186,8 +187,8 @@ impl Acls {
         self.decide(principal, action, Object::named(object), |rule| rule.objects.matches(object))
     }
 
-    /// Like [`authorize`](Self::authorize), for an object that may belong to a role. If the object's name is unknown,
-    /// every rule that denies the action for some name applies.
+    /// Like [`authorize`](Self::authorize), for an object that may belong to a role. If the
+    /// object's name is unknown, every rule that denies the action for some name applies.
     pub fn authorize_on(
         &self,
         principal: Option<&str>,
@@ -217,7 +218,8 @@ impl Acls {
         self.authorize_on(principal, action, object).into_result(principal, object.name)
     }
 
-    /// Checks that `principal` may perform `action` on an object called `name` in at least one role.
+    /// Checks that `principal` may perform `action` on an object called `name` in at least one
+    /// role.
     ///
     /// # Errors
     /// The ACLs deny the action, whatever role the object has.
@@ -233,8 +235,8 @@ impl Acls {
         decision.into_result(principal, name)
     }
 
-    /// Returns whether `principal` may view a framework of the principal `owner`. Schedulers are visible in every role,
-    /// because their clients find them in the list of frameworks.
+    /// Returns whether `principal` may view a framework of the principal `owner`. Schedulers are
+    /// visible in every role, because their clients find them in the list of frameworks.
     pub fn allow_framework<'a>(
         &self,
         principal: Option<&str>,
@@ -255,7 +257,8 @@ impl Acls {
                 .any(|role| self.allow_on(principal, action, Object::new(user, role)))
     }
 
-    /// Decides by the principal's first rule that `applies`, or else by its grants, or else by the default.
+    /// Decides by the principal's first rule that `applies`, or else by its grants, or else by the
+    /// default.
     fn decide(
         &self,
         principal: Option<&str>,
@@ -265,7 +268,8 @@ impl Acls {
     ) -> AclDecision {
         let action = self.deciding_action(action);
         let decision = |is_allowed, reason| AclDecision { is_allowed, action, reason };
-        // Routers face the internet, so neither a permissive default nor a rule for all principals applies to them.
+        // Routers face the internet, so neither a permissive default nor a rule for all principals
+        // applies to them.
         if principal.is_some_and(crate::is_router) {
             return decision(false, Reason::Default);
         }
@@ -288,7 +292,8 @@ impl Acls {
         })
     }
 
-    /// Returns whether `principal` may perform `action` on every object, so that per-object checks can be skipped.
+    /// Returns whether `principal` may perform `action` on every object, so that per-object checks
+    /// can be skipped.
     pub fn allow_all(&self, principal: Option<&str>, action: Action) -> bool {
         self.allow_on(principal, action, Object::named(None))
     }
@@ -296,16 +301,19 @@ impl Acls {
     /// Like [`allow_all`](Self::allow_all), but explains a denial.
     ///
     /// # Errors
-    /// A rule could deny the action for some object, or no rule allows it for all objects and the default is to deny.
+    /// A rule could deny the action for some object, or no rule allows it for all objects and the
+    /// default is to deny.
     pub fn check_all(&self, principal: Option<&str>, action: Action) -> Result<(), AccessDenied> {
         self.check_on(principal, action, Object::named(None))
     }
 
-    /// Checks that `principal` may perform `action` on each of `objects`. An empty list needs the permission for at
-    /// least one object, because otherwise every principal could make such a request.
+    /// Checks that `principal` may perform `action` on each of `objects`. An empty list needs the
+    /// permission for at least one object, because otherwise every principal could make such a
+    /// request.
     ///
     /// # Errors
-    /// The ACLs deny the action for a listed object, or the list is empty and they deny the action for every object.
+    /// The ACLs deny the action for a listed object, or the list is empty and they deny the action
+    /// for every object.
     pub fn check_each<'a>(
         &self,
         principal: Option<&str>,
@@ -321,8 +329,9 @@ impl Acls {
 
     /// Checks that `principal` may perform `action` on at least one object.
     fn check_any(&self, principal: Option<&str>, action: Action) -> Result<(), AccessDenied> {
-        // Evaluate each object that a rule grants, because an earlier rule may deny that object. A pattern such as
-        // `a/%` matches itself, and `None` gets the same decision as an object that no rule lists.
+        // Evaluate each object that a rule grants, because an earlier rule may deny that object. A
+        // pattern such as `a/%` matches itself, and `None` gets the same decision as an object that
+        // no rule lists.
         let is_granted = (self.rules(action).iter())
             .filter(|rule| rule.allows() && rule.principals.matches(principal))
             .flat_map(|rule| rule.objects.listed())
@@ -330,7 +339,8 @@ impl Acls {
         if is_granted { Ok(()) } else { self.check_in_any_role(principal, action, None) }
     }
 
-    /// Returns whether the ACLs list the principal under `administrators`, or grant it the set `admin`.
+    /// Returns whether the ACLs list the principal under `administrators`, or grant it the set
+    /// `admin`.
     pub fn is_administrator(&self, principal: Option<&str>) -> bool {
         if principal.is_some_and(crate::is_router) {
             return false;
@@ -339,9 +349,10 @@ impl Acls {
             || self.grants.has(principal, PermissionSet::Admin)
     }
 
-    /// Returns the action whose rules decide `action`. Shrinking a task harms it as much as killing it, so permissive
-    /// ACLs that do not mention resizes, such as those written for Mesos, must not open them to everyone.
-    /// The same holds for the passwords of a service, which give full access to its data.
+    /// Returns the action whose rules decide `action`. Shrinking a task harms it as much as killing
+    /// it, so permissive ACLs that do not mention resizes, such as those written for Mesos, must
+    /// not open them to everyone. The same holds for the passwords of a service, which give full
+    /// access to its data.
     fn deciding_action(&self, action: Action) -> Action {
         match action {
             Action::ResizeTasks if self.permissive && !self.lists.contains_key(&action) => {
@@ -391,8 +402,8 @@ mod tests {
         assert_eq!(authorize(Some("baz"), Some("root")), (false, Reason::Rule(4)));
         assert_eq!(authorize(None, Some("root")), (false, Reason::Rule(4)));
         assert_eq!(authorize(Some("baz"), Some("alice")), (true, Reason::Default));
-        // The object `None` asks whether the principal may run tasks as every user. Only rules whose `users` are `ANY`
-        // or `NONE` match such a request.
+        // The object `None` asks whether the principal may run tasks as every user. Only rules
+        // whose `users` are `ANY` or `NONE` match such a request.
         assert_eq!(authorize(Some("foo"), None), (false, Reason::Rule(2)));
         assert_eq!(authorize(Some("bar"), None), (true, Reason::Default));
         assert!(acls.allow(None, Action::GetQuotas, None));

@@ -6,8 +6,9 @@ use std::str::FromStr;
 /// Defines each action with the name of its ACL and the name of the object field in its rules.
 macro_rules! actions {
     ($($action:ident $list:literal $objects:literal,)*) => {
-        /// An action that needs authorization. All are named after Mesos' ACLs, except
-        /// those for resizing tasks, for apps, for the state of frameworks, for secrets and for masters, which Mesos lacks.
+        /// An action that needs authorization. All are named after Mesos' ACLs, except those for
+        /// resizing tasks, for apps, for the state of frameworks, for secrets and for masters,
+        /// which Mesos lacks.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Action { $($action,)* }
 
@@ -102,14 +103,15 @@ impl Action {
         self.names().1
     }
 
-    /// Returns whether `permissive` does not cover the action. ACLs that predate the secret store must not let every
-    /// principal choose the passwords of other roles.
+    /// Returns whether `permissive` does not cover the action. ACLs that predate the secret store
+    /// must not let every principal choose the passwords of other roles.
     pub const fn needs_rule(self) -> bool {
         self.is_container_api() || matches!(self, Action::ManageSecrets)
     }
 
-    /// Returns whether the action belongs to the agent's container API, which `permissive` does not cover. A command
-    /// in another principal's task would bypass most other rules, such as those of `run_tasks` and `access_sandboxes`.
+    /// Returns whether the action belongs to the agent's container API, which `permissive` does not
+    /// cover. A command in another principal's task would bypass most other rules, such as those of
+    /// `run_tasks` and `access_sandboxes`.
     pub const fn is_container_api(self) -> bool {
         matches!(
             self,

@@ -64,7 +64,8 @@ impl Grant {
     /// Creates a grant. Without `users`, tasks may run as `nobody`.
     ///
     /// # Errors
-    /// A role is invalid, or the roles do not fit the set: developers need roles, and viewers may have roles.
+    /// A role is invalid, or the roles do not fit the set: developers need roles, and viewers may
+    /// have roles.
     pub fn new(
         permissions: PermissionSet,
         roles: Vec<String>,
@@ -89,7 +90,8 @@ impl Grant {
         self.permissions
     }
 
-    /// Returns the top-level roles that the grant covers with their subroles. An empty list covers all roles.
+    /// Returns the top-level roles that the grant covers with their subroles. An empty list covers
+    /// all roles.
     pub fn roles(&self) -> &[String] {
         &self.roles
     }

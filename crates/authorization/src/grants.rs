@@ -8,7 +8,8 @@ use serde_json::{Map, Value};
 use crate::names::Names;
 use crate::{Grant, PermissionSet, Users};
 
-/// The ACLs of a new cluster: each daemon gets the permissions that it needs, and everything else is denied.
+/// The ACLs of a new cluster: each daemon gets the permissions that it needs, and everything else
+/// is denied.
 pub const CLUSTER_ACLS: &str = r#"{
   "permissive": false,
   "grants": [

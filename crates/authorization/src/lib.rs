@@ -1,8 +1,9 @@
 //! Authorization with Mesos' access control lists (`include/mesos/authorizer/acls.proto`).
 //!
-//! Each list controls one [`Action`]. The first rule that matches both the principal and the object decides. If
-//! no rule matches, the principal's [grants](Grant) decide, which give permissions by role. For a principal without
-//! grants, `permissive` decides, except for the actions that [need a rule](Action::needs_rule).
+//! Each list controls one [`Action`]. The first rule that matches both the principal and the object
+//! decides. If no rule matches, the principal's [grants](Grant) decide, which give permissions by
+//! role. For a principal without grants, `permissive` decides, except for the actions that [need a
+//! rule](Action::needs_rule).
 //!
 //! ```
 //! use mezzo_authorization::{Acls, Action};

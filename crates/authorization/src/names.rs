@@ -2,8 +2,8 @@
 
 use serde::Deserialize;
 
-/// The principals or the objects that an ACL rule applies to. As in Mesos, a rule with `NONE` matches every name, like
-/// `ANY`, but denies the action instead of allowing it.
+/// The principals or the objects that an ACL rule applies to. As in Mesos, a rule with `NONE`
+/// matches every name, like `ANY`, but denies the action instead of allowing it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Names {
     Any,
@@ -42,7 +42,8 @@ impl<'de> Deserialize<'de> for Names {
 }
 
 impl Names {
-    /// Returns whether `name` matches. A missing name stands for all objects, or for an anonymous caller.
+    /// Returns whether `name` matches. A missing name stands for all objects, or for an anonymous
+    /// caller.
     pub(crate) fn matches(&self, name: Option<&str>) -> bool {
         match self {
             Names::Any | Names::None => true,
@@ -66,7 +67,8 @@ impl Names {
     }
 }
 
-/// Matches a name against a pattern. `a/%` matches every role below `a`, but not `a`. Roles and apps use this suffix.
+/// Matches a name against a pattern. `a/%` matches every role below `a`, but not `a`. Roles and
+/// apps use this suffix.
 fn matches_pattern(pattern: &str, name: &str) -> bool {
     match pattern.strip_suffix('%') {
         Some(prefix) if prefix.ends_with('/') => name.starts_with(prefix),

@@ -1,9 +1,11 @@
 //! The object of an action.
 
-/// An object that may belong to a role, such as a task. Rules match its name, and [grants](crate::Grant) its role.
+/// An object that may belong to a role, such as a task. Rules match its name, and
+/// [grants](crate::Grant) its role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Object<'a> {
-    /// The value for the [object field](crate::Action::objects) of rules, such as a task's Unix user; `None` if unknown.
+    /// The value for the [object field](crate::Action::objects) of rules, such as a task's Unix
+    /// user; `None` if unknown.
     pub name: Option<&'a str>,
     /// The role whose resources the object uses; `None` if unknown.
     pub role: Option<&'a str>,

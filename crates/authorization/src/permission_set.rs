@@ -87,7 +87,8 @@ impl PermissionSet {
                 Action::RunTasks | Action::StoreState => Some(Scope::All),
                 // A scheduler asks the master why a task gets no offers.
                 Action::ViewFrameworks | Action::ViewRoles | Action::GetQuotas => Some(Scope::All),
-                // After a restore of the masters, a scheduler looks up the tasks that its records lack.
+                // After a restore of the masters, a scheduler looks up the tasks that its records
+                // lack.
                 Action::ViewTasks | Action::ViewExecutors => Some(Scope::All),
                 // Autoscaling reads the CPU use of tasks from their agents.
                 Action::ViewContainers => Some(Scope::All),

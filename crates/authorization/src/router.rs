@@ -1,7 +1,8 @@
 //! The principals of routers.
 //!
-//! A router's rights are built in: it sees the app scheduler's framework, and that scheduler gives it routes and their
-//! keys. These rights are no actions, because administrators and permissive ACLs would then get the keys too.
+//! A router's rights are built in: it sees the app scheduler's framework, and that scheduler gives
+//! it routes and their keys. These rights are no actions, because administrators and permissive
+//! ACLs would then get the keys too.
 
 /// The start of a router's principal. The name of its machine follows.
 pub const ROUTER_PREFIX: &str = "router/";

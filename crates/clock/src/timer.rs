@@ -7,8 +7,8 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 /// A timer that stays registered with the runtime between waits.
 ///
-/// A new [`Sleep`] takes the lock of tokio's timer wheel twice, and may wake another thread. Keeping or postponing the
-/// deadline of a registered timer does neither.
+/// A new [`Sleep`] takes the lock of tokio's timer wheel twice, and may wake another thread.
+/// Keeping or postponing the deadline of a registered timer does neither.
 #[derive(Debug, Default)]
 pub struct Timer(Option<Pin<Box<Sleep>>>);
 

@@ -12,10 +12,12 @@ pub struct Address {
 /// The default port of masters, the same as in Mesos.
 pub const MASTER_PORT: u16 = 5050;
 
-/// The gRPC metadata key in which a follower returns the leader's `host:port` when it rejects a call.
+/// The gRPC metadata key in which a follower returns the leader's `host:port` when it rejects a
+/// call.
 pub const LEADER_METADATA: &str = "mezzo-leader";
 
-/// Reason why an address is invalid. Completes the message "… is not of the form host:port: {reason}".
+/// Reason why an address is invalid. Completes the message "… is not of the form host:port:
+/// {reason}".
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum BadAddress {
     #[error("only http:// is supported")]
@@ -35,7 +37,8 @@ pub enum BadAddress {
 }
 
 impl Address {
-    /// Parses `host:port`, with an optional `http://` prefix and trailing `/`. The port defaults to `default_port`.
+    /// Parses `host:port`, with an optional `http://` prefix and trailing `/`. The port defaults to
+    /// `default_port`.
     ///
     /// # Errors
     /// The host is missing, the port is invalid, or the text has other parts.
@@ -100,7 +103,8 @@ impl fmt::Display for Address {
     }
 }
 
-/// Splits an address into host (with brackets) and port. Returns `None` if IPv6 brackets are missing or malformed.
+/// Splits an address into host (with brackets) and port. Returns `None` if IPv6 brackets are
+/// missing or malformed.
 fn split(authority: &str) -> Option<(&str, Option<&str>)> {
     if authority.starts_with('[') {
         let end = authority.find(']')?;

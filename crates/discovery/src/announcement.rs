@@ -1,4 +1,5 @@
-//! Names, order and content of the znodes in which masters announce themselves. Compatible with Mesos.
+//! Names, order and content of the znodes in which masters announce themselves. Compatible with
+//! Mesos.
 
 use std::net::Ipv4Addr;
 
@@ -17,7 +18,8 @@ const OLD_PREFIX: &str = "info_";
 /// Number of digits in a ZooKeeper sequence number.
 const DIGITS: usize = 10;
 
-/// The name of a master's znode. The lowest sequence number marks the leader, regardless of the prefix.
+/// The name of a master's znode. The lowest sequence number marks the leader, regardless of the
+/// prefix.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct NodeName {
     sequence: u32,
@@ -31,8 +33,8 @@ impl NodeName {
         if digits.len() != DIGITS || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
             return None;
         }
-        // Ignore the znode if its number overflows `u32`. ZooKeeper's sequence numbers have 31 bits, so ZooKeeper did
-        // not assign that number.
+        // Ignore the znode if its number overflows `u32`. ZooKeeper's sequence numbers have 31
+        // bits, so ZooKeeper did not assign that number.
         let sequence = digits.parse().ok()?;
         Some(NodeName { sequence, name: name.to_owned() })
     }
@@ -62,8 +64,8 @@ pub(crate) fn encode_content(info: &MasterInfo) -> Vec<u8> {
     json::to_vec(info)
 }
 
-/// Returns the master's IP address and port. The host name is ignored, because the client may be unable to
-/// resolve it.
+/// Returns the master's IP address and port. The host name is ignored, because the client may be
+/// unable to resolve it.
 pub(crate) fn address(info: &MasterInfo) -> Option<Address> {
     let from_address_field = info.address.as_ref().and_then(|address| {
         let ip = address.ip.as_deref()?.parse().ok()?;

@@ -27,9 +27,10 @@ const MAX_FILE_BYTES: u64 = 64 << 10;
 #[cfg(feature = "zookeeper")]
 const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Time for which ZooKeeper must name a different leader before a connected client switches to that leader. The old
-/// leader may be healthy and have lost only its znode, and the delay lets it recreate the znode. The delay does not
-/// slow down a real failover, because the client's connection to a dead leader breaks.
+/// Time for which ZooKeeper must name a different leader before a connected client switches to that
+/// leader. The old leader may be healthy and have lost only its znode, and the delay lets it
+/// recreate the znode. The delay does not slow down a real failover, because the client's
+/// connection to a dead leader breaks.
 const LEADER_CHANGE_DELAY: Duration = Duration::from_secs(1);
 
 /// Settings for finding masters.
@@ -37,14 +38,15 @@ const LEADER_CHANGE_DELAY: Duration = Duration::from_secs(1);
 pub struct DetectorSettings {
     /// The port for addresses without a port.
     pub default_port: u16,
-    /// Timeout of the ZooKeeper session. A client only watches znodes and creates none, so the expiry of its session
-    /// does not affect the leader election.
+    /// Timeout of the ZooKeeper session. A client only watches znodes and creates none, so the
+    /// expiry of its session does not affect the leader election.
     pub session_timeout: Duration,
     /// Name servers for SRV lookups. If empty, `/etc/resolv.conf` is used.
     pub name_servers: Vec<SocketAddr>,
-    /// Returns whether a master that ZooKeeper lists at this IP address may be used without verifying it. The
-    /// default returns true for every address. If the function returns false, the master is used only if the `zk://`
-    /// URL has a password, and that password write-protects both the ZooKeeper path and the master's znode.
+    /// Returns whether a master that ZooKeeper lists at this IP address may be used without
+    /// verifying it. The default returns true for every address. If the function returns false, the
+    /// master is used only if the `zk://` URL has a password, and that password write-protects both
+    /// the ZooKeeper path and the master's znode.
     pub accepts_unverified: fn(IpAddr) -> bool,
 }
 
@@ -59,8 +61,8 @@ impl Default for DetectorSettings {
     }
 }
 
-/// Finds the addresses of the masters that may be the leader. All clones share one ZooKeeper watch. The watch starts
-/// with the first query, and ends when the last clone is dropped.
+/// Finds the addresses of the masters that may be the leader. All clones share one ZooKeeper watch.
+/// The watch starts with the first query, and ends when the last clone is dropped.
 #[derive(Debug, Clone)]
 pub struct Detector {
     inner: Arc<Inner>,
@@ -72,11 +74,12 @@ struct Inner {
     settings: DetectorSettings,
     #[cfg(feature = "dns")]
     resolver: crate::dns::Resolver,
-    /// The watch on the most recently used ZooKeeper URL. An address file may name a different URL at any time.
+    /// The watch on the most recently used ZooKeeper URL. An address file may name a different URL
+    /// at any time.
     #[cfg(feature = "zookeeper")]
     zookeeper_watch: Mutex<Option<(ZooKeeperUrl, MasterListWatcher)>>,
-    /// The result of the last successful DNS SRV lookup. It is the fallback if a later lookup fails, because the DNS
-    /// server may be down at the same time as the leading master.
+    /// The result of the last successful DNS SRV lookup. It is the fallback if a later lookup
+    /// fails, because the DNS server may be down at the same time as the leading master.
     #[cfg(feature = "dns")]
     last_srv: Mutex<Vec<Address>>,
 }
@@ -115,8 +118,9 @@ impl Detector {
         &self.inner.locator
     }
 
-    /// Returns at least one candidate, the most likely leader first. Each call reads files and resolves names
-    /// again. While ZooKeeper is unreachable, its last result is used. Requires a tokio runtime. Cancel-safe.
+    /// Returns at least one candidate, the most likely leader first. Each call reads files and
+    /// resolves names again. While ZooKeeper is unreachable, its last result is used. Requires a
+    /// tokio runtime. Cancel-safe.
     ///
     /// # Errors
     /// The file, DNS or ZooKeeper provides no address.
@@ -130,16 +134,16 @@ impl Detector {
         }
     }
 
-    /// Waits until ZooKeeper names a leader other than `known`, and returns it. Never returns for other
-    /// locators. Requires a tokio runtime. Cancel-safe.
+    /// Waits until ZooKeeper names a leader other than `known`, and returns it. Never returns for
+    /// other locators. Requires a tokio runtime. Cancel-safe.
     pub async fn leader_other_than(&self, known: Option<&Address>) -> Address {
         #[cfg(feature = "zookeeper")]
         {
             if let Locator::ZooKeeper(url) = &self.inner.locator {
                 return self.inner.master_lists(url).await.leader_other_than(known).await;
             }
-            // An address file may contain a ZooKeeper URL. In that case the ZooKeeper watch exists only after
-            // `candidates` has read the file for the first time.
+            // An address file may contain a ZooKeeper URL. In that case the ZooKeeper watch exists
+            // only after `candidates` has read the file for the first time.
             let zookeeper_watch = self.inner.zookeeper_watch.lock().await.clone();
             if let Some((_, mut master_lists)) = zookeeper_watch {
                 return master_lists.leader_other_than(known).await;
@@ -150,11 +154,12 @@ impl Detector {
         std::future::pending().await
     }
 
-    /// Waits until ZooKeeper has named a leader other than `current` for one second, and returns that leader.
-    /// Cancel-safe.
+    /// Waits until ZooKeeper has named a leader other than `current` for one second, and returns
+    /// that leader. Cancel-safe.
     ///
-    /// Never returns `non_leader`, a master that has told this client that it is not the leader. ZooKeeper may
-    /// still name that master if ZooKeeper's data is stale, or if the real leader cannot reach ZooKeeper.
+    /// Never returns `non_leader`, a master that has told this client that it is not the leader.
+    /// ZooKeeper may still name that master if ZooKeeper's data is stale, or if the real leader
+    /// cannot reach ZooKeeper.
     pub async fn wait_for_leader_change(
         &self,
         current: Option<&Address>,
@@ -167,8 +172,8 @@ impl Detector {
                 continue;
             }
             tokio::time::sleep(LEADER_CHANGE_DELAY).await;
-            // Return `leader` if ZooKeeper still names it after the sleep. The zero timeout polls once, so this checks
-            // only the current leader and does not wait for another change.
+            // Return `leader` if ZooKeeper still names it after the sleep. The zero timeout polls
+            // once, so this checks only the current leader and does not wait for another change.
             let recheck = self.leader_other_than(current);
             if let Ok(latest) = tokio::time::timeout(Duration::ZERO, recheck).await
                 && latest == leader
@@ -207,8 +212,8 @@ impl Inner {
             Locator::ZooKeeper(url) => self.announced_masters(url).await,
             #[cfg(not(feature = "zookeeper"))]
             Locator::ZooKeeper(_) => Err(DetectError::NotBuilt { feature: "ZooKeeper" }),
-            // The caller has already replaced a `file://` locator with the file's content. Another `file://` locator
-            // here means that the file points to a second file.
+            // The caller has already replaced a `file://` locator with the file's content. Another
+            // `file://` locator here means that the file points to a second file.
             Locator::File(path) => Err(DetectError::NestedFile { path: path.clone() }),
         }
     }
@@ -268,25 +273,27 @@ impl Inner {
     }
 }
 
-/// A client's search for the leader. Drives a [`Search`] with a clock and the detector's candidates.
+/// A client's search for the leader. Drives a [`Search`] with a clock and the detector's
+/// candidates.
 #[derive(Debug)]
 pub struct LeaderSearch {
     detector: Detector,
     search: Search,
-    /// The first address in the last fetched list of candidate masters, which was the most likely leader at that time.
-    /// If ZooKeeper names a different leader, the client stops its backoff wait and retries.
+    /// The first address in the last fetched list of candidate masters, which was the most likely
+    /// leader at that time. If ZooKeeper names a different leader, the client stops its backoff
+    /// wait and retries.
     likely_leader: Option<Address>,
     /// The master that the client most recently tried to connect to.
     current: Option<Address>,
-    /// The last candidate that denied being the leader. The client does not switch to this master even if ZooKeeper
-    /// names it as the leader.
+    /// The last candidate that denied being the leader. The client does not switch to this master
+    /// even if ZooKeeper names it as the leader.
     non_leader: Option<Address>,
 }
 
 impl LeaderSearch {
-    /// Returns the next master to try. Once every candidate master has been tried, waits for a backoff delay and starts
-    /// over. The wait ends early if ZooKeeper names a new leader. Cancel-safe: cancelling only changes the length of
-    /// that wait.
+    /// Returns the next master to try. Once every candidate master has been tried, waits for a
+    /// backoff delay and starts over. The wait ends early if ZooKeeper names a new leader.
+    /// Cancel-safe: cancelling only changes the length of that wait.
     ///
     /// # Errors
     /// The masters' addresses could not be looked up. Call again to retry with backoff.
@@ -336,29 +343,30 @@ impl LeaderSearch {
         Ok(())
     }
 
-    /// Records that the most recently tried master has accepted the client, and is therefore the leader.
+    /// Records that the most recently tried master has accepted the client, and is therefore the
+    /// leader.
     pub fn established(&mut self) {
         self.search.established();
     }
 
-    /// Records that the most recently tried master is not the leader. `leader` is the `host:port` to which that master
-    /// redirected the client, if any.
+    /// Records that the most recently tried master is not the leader. `leader` is the `host:port`
+    /// to which that master redirected the client, if any.
     pub fn refused(&mut self, leader: Option<&str>) {
         self.non_leader.clone_from(&self.current);
         self.search.refused(leader.and_then(|text| Address::parse(text, MASTER_PORT).ok()));
     }
 
-    /// Records that the leader disconnected or stepped down. If the connection had been healthy (`was_healthy`),
-    /// the next attempt starts at once. Otherwise the backoff applies, so that a server that accepts clients and
-    /// drops them immediately cannot cause a busy loop.
+    /// Records that the leader disconnected or stepped down. If the connection had been healthy
+    /// (`was_healthy`), the next attempt starts at once. Otherwise the backoff applies, so that a
+    /// server that accepts clients and drops them immediately cannot cause a busy loop.
     pub fn lost(&mut self, was_healthy: bool) {
         self.search.lost(was_healthy);
     }
 
-    /// Waits until ZooKeeper names a leader other than the master that the client is connected to, and returns
-    /// the new leader. See [`Detector::wait_for_leader_change`]. The caller should then close its connection, call
-    /// [`lost`](Self::lost), and pass the returned leader to [`refused`](Self::refused), so that this leader is
-    /// tried next. Cancel-safe.
+    /// Waits until ZooKeeper names a leader other than the master that the client is connected to,
+    /// and returns the new leader. See [`Detector::wait_for_leader_change`]. The caller should then
+    /// close its connection, call [`lost`](Self::lost), and pass the returned leader to
+    /// [`refused`](Self::refused), so that this leader is tried next. Cancel-safe.
     pub async fn wait_for_leader_change(&self) -> Address {
         self.detector.wait_for_leader_change(self.current.as_ref(), self.non_leader.as_ref()).await
     }
@@ -371,7 +379,8 @@ async fn read_bounded(path: &Path) -> std::io::Result<String> {
     Ok(text)
 }
 
-/// Returns a seed that is good enough for jitter: the standard library seeds each `RandomState` differently.
+/// Returns a seed that is good enough for jitter: the standard library seeds each `RandomState`
+/// differently.
 pub fn random_seed() -> [u64; 2] {
     [(); 2].map(|()| RandomState::new().build_hasher().finish())
 }
@@ -450,8 +459,8 @@ mod tests {
     #[cfg(feature = "zookeeper")]
     #[tokio::test]
     async fn error_names_unreachable_ensemble() {
-        // Simulate an unreachable ZooKeeper server with a socket that is bound but does not listen. Connections are
-        // refused, and no other process can take the port.
+        // Simulate an unreachable ZooKeeper server with a socket that is bound but does not listen.
+        // Connections are refused, and no other process can take the port.
         let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
         socket.bind(([127, 0, 0, 1], 0).into()).expect("bound");
         let address = socket.local_addr().expect("an address");

@@ -1,7 +1,8 @@
-//! Connects to the masters of a [`Search`] in parallel, so that a silent machine does not cost a connect timeout.
+//! Connects to the masters of a [`Search`] in parallel, so that a silent machine does not cost a
+//! connect timeout.
 //!
-//! Only the connection attempts overlap. The client gets one connection at a time, so no call reaches two masters at
-//! once.
+//! Only the connection attempts overlap. The client gets one connection at a time, so no call
+//! reaches two masters at once.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -15,11 +16,13 @@ use tokio::time::timeout;
 use crate::address::Address;
 use crate::search::Search;
 
-/// Time after which an unfinished connection attempt no longer delays the next attempt, as RFC 8305 recommends.
+/// Time after which an unfinished connection attempt no longer delays the next attempt, as RFC 8305
+/// recommends.
 pub const DIAL_DELAY: Duration = Duration::from_millis(250);
 
-/// Maximum number of times per round that masters are tried again. The repetitions last about as long as a connect
-/// timeout. Without a limit, slow connections could keep each other's round alive.
+/// Maximum number of times per round that masters are tried again. The repetitions last about as
+/// long as a connect timeout. Without a limit, slow connections could keep each other's round
+/// alive.
 const REPETITIONS_MAX: usize = 20;
 
 type Attempt<'a, C, E> = BoxFuture<'a, (Address, Result<C, E>)>;
@@ -50,11 +53,11 @@ impl<'a, C, E> Dialer<'a, C, E> {
         }
     }
 
-    /// Returns the next attempt that ends, or `None` at the end of the round. Report the master's answer to `search`.
-    /// Cancel-safe.
+    /// Returns the next attempt that ends, or `None` at the end of the round. Report the master's
+    /// answer to `search`. Cancel-safe.
     ///
-    /// While only silent masters remain, the reachable masters are returned again: they redirect to a dead leader
-    /// until they have elected its successor.
+    /// While only silent masters remain, the reachable masters are returned again: they redirect to
+    /// a dead leader until they have elected its successor.
     pub async fn next(&mut self, search: &mut Search) -> Option<(Address, Result<C, E>)> {
         let mut next = search.next_untried();
         loop {
@@ -101,7 +104,8 @@ mod tests {
 
     use super::*;
 
-    /// Runs a round in which no master accepts the client. Returns each outcome as `HOST MILLISECONDS`.
+    /// Runs a round in which no master accepts the client. Returns each outcome as
+    /// `HOST MILLISECONDS`.
     async fn round(hosts: &str) -> Vec<String> {
         let addresses = hosts.split(' ').map(|host| Address::parse(host, 1).unwrap());
         let mut search = Search::single_round(addresses.collect());

@@ -12,8 +12,8 @@ use tokio::sync::OnceCell;
 use crate::address::Address;
 use crate::error::DetectError;
 
-/// Maximum number of SRV records that are used; further records are ignored. Each record names one master, and no
-/// cluster has this many masters.
+/// Maximum number of SRV records that are used; further records are ignored. Each record names one
+/// master, and no cluster has this many masters.
 const MAX_TARGETS: usize = 64;
 
 /// Queries the system's name servers or the configured ones. Results are cached for their TTL.
@@ -50,8 +50,8 @@ impl Resolver {
         records.sort_by_key(|srv| (srv.priority, std::cmp::Reverse(srv.weight)));
         let targets = Vec::from_iter(records.into_iter().take(MAX_TARGETS).filter_map(|srv| {
             let host = srv.target.to_utf8();
-            // Remove the trailing dot. The target "." means "no such service" (RFC 2782): it becomes an empty host
-            // name, which fails to parse and is skipped.
+            // Remove the trailing dot. The target "." means "no such service" (RFC 2782): it
+            // becomes an empty host name, which fails to parse and is skipped.
             let host = host.strip_suffix('.').unwrap_or(&host);
             Address::parse(&format!("{host}:{}", srv.port), srv.port).ok()
         }));
@@ -97,7 +97,8 @@ mod tests {
         Name::from_ascii(text).expect("a name")
     }
 
-    /// Starts a name server on loopback that answers every query with `records`, or with NXDOMAIN if that is empty.
+    /// Starts a name server on loopback that answers every query with `records`, or with NXDOMAIN
+    /// if that is empty.
     async fn name_server(records: Vec<(u16, u16, u16, &'static str)>) -> SocketAddr {
         let socket = tokio::net::UdpSocket::bind("127.0.0.1:0").await.expect("a port");
         let address = socket.local_addr().expect("an address");

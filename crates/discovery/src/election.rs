@@ -1,10 +1,11 @@
 //! Decides which master campaigns under `--election zookeeper`, without I/O.
 //!
-//! Each master has a znode in ZooKeeper, and the znodes are sorted by sequence number. The master with the first znode
-//! campaigns (starts a raft election), unless it is already the leader. Raft still protects the log: the quorum rejects
-//! a candidate whose log is behind or that would depose a healthy leader. A candidate that is rejected, or gets no
-//! response twice, recreates its znode, which moves the znode to the end of the list. The list thus rotates until a
-//! master with a complete log is first.
+//! Each master has a znode in ZooKeeper, and the znodes are sorted by sequence number. The master
+//! with the first znode campaigns (starts a raft election), unless it is already the leader. Raft
+//! still protects the log: the quorum rejects a candidate whose log is behind or that would depose
+//! a healthy leader. A candidate that is rejected, or gets no response twice, recreates its znode,
+//! which moves the znode to the end of the list. The list thus rotates until a master with a
+//! complete log is first.
 //!
 //! ```text
 //!              first, no leader: at once
@@ -15,8 +16,9 @@
 //!      └────────── gives up its place ◀─────────────┘
 //! ```
 //!
-//! The master with the first znode campaigns even if it has not noticed the leader's failure. If it still knows a
-//! leader, it only waits for a backoff first. A failed campaign never blocks other masters.
+//! The master with the first znode campaigns even if it has not noticed the leader's failure. If it
+//! still knows a leader, it only waits for a backoff first. A failed campaign never blocks other
+//! masters.
 
 #[cfg(test)]
 mod model;
@@ -27,8 +29,9 @@ use mezzo_types::{Backoff, Now, Pauses};
 
 use crate::address::Address;
 
-/// Number of unanswered campaigns after which a master lets the next master campaign, because that master may be able
-/// to reach a quorum. To do so, the master moves its znode to the end of the masters' list in ZooKeeper.
+/// Number of unanswered campaigns after which a master lets the next master campaign, because that
+/// master may be able to reach a quorum. To do so, the master moves its znode to the end of the
+/// masters' list in ZooKeeper.
 const UNANSWERED_MAX: u32 = 2;
 
 /// Maximum time that a master waits before it campaigns against a known leader, as a multiple of
@@ -38,11 +41,11 @@ const MAX_GROWTH: u32 = 16;
 /// Timeouts of the ZooKeeper-ordered election.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ElectionSettings {
-    /// Time after which a campaign (a request for votes) counts as unanswered. Set it to twice the raft election
-    /// timeout.
+    /// Time after which a campaign (a request for votes) counts as unanswered. Set it to twice the
+    /// raft election timeout.
     pub campaign: Duration,
-    /// Time that the master with the first znode waits before it campaigns, if raft still reports another master as the
-    /// leader. This is the initial value of an exponential backoff.
+    /// Time that the master with the first znode waits before it campaigns, if raft still reports
+    /// another master as the leader. This is the initial value of an exponential backoff.
     pub settle: Duration,
 }
 
@@ -86,15 +89,16 @@ pub(crate) enum Effect {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
-    /// This master has no reason to campaign: another master's znode has a lower sequence number, or this master is
-    /// already the leader.
+    /// This master has no reason to campaign: another master's znode has a lower sequence number,
+    /// or this master is already the leader.
     Idle,
     /// This master's znode is first, and the master will campaign at the given time.
     Waiting { until_mono_ns: u64 },
     /// A campaign was requested. `has_started` is set once raft has started it.
     Campaigning { until_mono_ns: u64, has_started: bool },
-    /// This master is recreating its znode at the end of the masters' list, so that the next master campaigns. If its
-    /// znode is still first at the given time, this master prepares to campaign again.
+    /// This master is recreating its znode at the end of the masters' list, so that the next master
+    /// campaigns. If its znode is still first at the given time, this master prepares to campaign
+    /// again.
     Leaving { until_mono_ns: u64 },
 }
 
@@ -103,8 +107,8 @@ enum State {
 pub(crate) struct Election {
     settings: ElectionSettings,
     backoff: Backoff,
-    /// The position of this master's znode in the sorted list of znodes, and the length of that list. `None` if the
-    /// list is unknown or lacks this master's znode.
+    /// The position of this master's znode in the sorted list of znodes, and the length of that
+    /// list. `None` if the list is unknown or lacks this master's znode.
     position: Option<(usize, usize)>,
     raft: RaftView,
     state: State,
@@ -159,14 +163,16 @@ impl Election {
         self.effect.take()
     }
 
-    /// Updates the state of the campaign (raft election) that this master has requested, from raft's latest `view` of
-    /// the leadership. If the campaign was lost, lets the next master campaign.
+    /// Updates the state of the campaign (raft election) that this master has requested, from
+    /// raft's latest `view` of the leadership. If the campaign was lost, lets the next master
+    /// campaign.
     fn update_campaign(&mut self, now: Now, view: RaftView) {
         let State::Campaigning { has_started, .. } = &mut self.state else { return };
         match view {
             RaftView::Campaigning => *has_started = true,
             RaftView::Leading => {}
-            // The campaign has ended without a win: a majority rejected this node, or another node won.
+            // The campaign has ended without a win: a majority rejected this node, or another node
+            // won.
             RaftView::Leaderless | RaftView::Following if *has_started => self.move_to_end(now),
             // Another node won before this node's campaign started.
             RaftView::Following if self.raft != view => self.state = State::Idle,

@@ -4,7 +4,8 @@ use std::path::PathBuf;
 
 use crate::locator::LocatorError;
 
-/// Failure to find candidate masters. [`is_temporary`](DetectError::is_temporary) tells whether a retry can help.
+/// Failure to find candidate masters. [`is_temporary`](DetectError::is_temporary) tells whether a
+/// retry can help.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DetectError {

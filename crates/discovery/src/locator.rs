@@ -14,7 +14,8 @@ const MAX_ADDRESSES: usize = 64;
 pub enum Locator {
     /// `host:port,host:port,…`: at least one address.
     List(Vec<Address>),
-    /// `file:///path`: a file that contains one of the other forms. It is read again for each attempt.
+    /// `file:///path`: a file that contains one of the other forms. It is read again for each
+    /// attempt.
     File(PathBuf),
     /// `srv://name`: the targets of the name's SRV records.
     Srv(String),
@@ -90,7 +91,8 @@ impl fmt::Display for Locator {
     }
 }
 
-/// Checks for dot-separated labels of up to 63 characters, 253 in total (RFC 1035). Allows underscores (RFC 2782).
+/// Checks for dot-separated labels of up to 63 characters, 253 in total (RFC 1035). Allows
+/// underscores (RFC 2782).
 fn is_domain_name(name: &str) -> bool {
     let label = |label: &str| {
         (1..=63).contains(&label.len())

@@ -1,9 +1,10 @@
 //! Chooses the next master that a client tries in its search for the leader, without I/O.
 //!
-//! A *round* tries each candidate master once. If a master replies with a redirect (a *hint*), the target is tried
-//! next. A round that finds no leader is followed by a backoff that starts at a few milliseconds. There is no backoff
-//! after the client loses its connection or learns of a new leader. Clients still do not busy-loop during an election,
-//! because masters delay their response until a leader is elected.
+//! A *round* tries each candidate master once. If a master replies with a redirect (a *hint*), the
+//! target is tried next. A round that finds no leader is followed by a backoff that starts at a few
+//! milliseconds. There is no backoff after the client loses its connection or learns of a new
+//! leader. Clients still do not busy-loop during an election, because masters delay their response
+//! until a leader is elected.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -12,8 +13,8 @@ use mezzo_types::{Backoff, Pauses};
 
 use crate::address::Address;
 
-/// Maximum number of redirects (hints) that are followed in one pass over the candidate masters. The limit ends
-/// redirect loops.
+/// Maximum number of redirects (hints) that are followed in one pass over the candidate masters.
+/// The limit ends redirect loops.
 const MAX_HINTS: usize = 4;
 
 /// The next action of a search.
@@ -21,13 +22,13 @@ const MAX_HINTS: usize = 4;
 pub enum SearchStep {
     /// Try this address and report the result.
     Try(Address),
-    /// All known masters were tried. Wait for `after`, then fetch the masters' addresses again and pass them to
-    /// [`Search::begin_round`].
+    /// All known masters were tried. Wait for `after`, then fetch the masters' addresses again and
+    /// pass them to [`Search::begin_round`].
     FetchCandidates { after: Duration },
 }
 
-/// The state of a client's search for the leader: which master to try next, and how long to wait after all masters were
-/// tried. One pass over the candidate masters is called a round.
+/// The state of a client's search for the leader: which master to try next, and how long to wait
+/// after all masters were tried. One pass over the candidate masters is called a round.
 #[derive(Debug, Clone)]
 pub struct Search {
     backoff: Backoff,
@@ -36,16 +37,19 @@ pub struct Search {
     hint: Option<Address>,
     /// Masters that were not tried yet in the current pass over the candidates.
     untried: VecDeque<Address>,
-    /// Masters that were already tried in the current pass over the candidates, in the order of the attempts.
+    /// Masters that were already tried in the current pass over the candidates, in the order of the
+    /// attempts.
     tried: Vec<Address>,
     hints_followed: usize,
-    /// The last known leader. After the connection to it is lost, the search tries all other masters first.
+    /// The last known leader. After the connection to it is lost, the search tries all other
+    /// masters first.
     connected_leader: Option<Address>,
     lost_leader: Option<Address>,
 }
 
 impl Search {
-    /// Creates a search. `pauses` configures the backoff between rounds, and `seed` seeds the backoff's random jitter.
+    /// Creates a search. `pauses` configures the backoff between rounds, and `seed` seeds the
+    /// backoff's random jitter.
     pub fn new(pauses: Pauses, seed: [u64; 2]) -> Self {
         Search {
             backoff: Backoff::new(pauses, seed),
@@ -67,9 +71,9 @@ impl Search {
         search
     }
 
-    /// Returns the next action. After [`SearchStep::Try`], call [`established`](Self::established) if that master
-    /// accepted the client, or [`refused`](Self::refused) if it is not the leader. If the master did not respond, just
-    /// call `step` again.
+    /// Returns the next action. After [`SearchStep::Try`], call [`established`](Self::established)
+    /// if that master accepted the client, or [`refused`](Self::refused) if it is not the leader.
+    /// If the master did not respond, just call `step` again.
     pub fn step(&mut self) -> SearchStep {
         match self.next_untried() {
             Some(address) => SearchStep::Try(address),
@@ -101,8 +105,9 @@ impl Search {
 
     /// Starts a round: one pass over `candidates`, which must list the most likely leader first.
     ///
-    /// After the leader is lost, the order is shuffled to spread clients over the masters. The old leader is
-    /// tried last: it may have restarted, or may still lead although ZooKeeper names another master.
+    /// After the leader is lost, the order is shuffled to spread clients over the masters. The old
+    /// leader is tried last: it may have restarted, or may still lead although ZooKeeper names
+    /// another master.
     pub fn begin_round(&mut self, candidates: Vec<Address>) {
         self.tried.clear();
         self.hints_followed = 0;
@@ -122,14 +127,16 @@ impl Search {
         }
     }
 
-    /// Records that the most recently tried master has accepted the client, and is therefore the leader.
+    /// Records that the most recently tried master has accepted the client, and is therefore the
+    /// leader.
     pub fn established(&mut self) {
         self.connected_leader = self.tried.last().cloned();
         self.hint = None;
     }
 
-    /// Records that the leader stepped down or disconnected. If the connection was healthy (`was_healthy`), the
-    /// search starts over without a backoff delay. Otherwise it continues as if that leader had never responded.
+    /// Records that the leader stepped down or disconnected. If the connection was healthy
+    /// (`was_healthy`), the search starts over without a backoff delay. Otherwise it continues as
+    /// if that leader had never responded.
     pub fn lost(&mut self, was_healthy: bool) {
         let lost_leader = self.connected_leader.take();
         if was_healthy {
@@ -142,20 +149,20 @@ impl Search {
         }
     }
 
-    /// Records that the most recently tried master is not the leader. `leader` is the address to which that master
-    /// redirected the client, if any.
+    /// Records that the most recently tried master is not the leader. `leader` is the address to
+    /// which that master redirected the client, if any.
     pub fn refused(&mut self, leader: Option<Address>) {
         let Some(leader) = leader else { return };
-        // A follower may still redirect to a dead leader, so ignore redirects to masters that were already tried in
-        // this round.
+        // A follower may still redirect to a dead leader, so ignore redirects to masters that were
+        // already tried in this round.
         if self.hints_followed < MAX_HINTS && !self.tried.contains(&leader) {
             self.hints_followed += 1;
             self.hint = Some(leader);
         }
     }
 
-    /// Records that the list of candidate masters has changed. The search drops the untried candidates and asks for the
-    /// new list without a backoff delay.
+    /// Records that the list of candidate masters has changed. The search drops the untried
+    /// candidates and asks for the new list without a backoff delay.
     pub fn candidates_changed(&mut self) {
         self.untried.clear();
         self.hint = None;
@@ -308,7 +315,8 @@ mod tests {
     }
 
     proptest! {
-        /// Checks that every round (one pass over the candidate masters) ends, and tries each address at most once.
+        /// Checks that every round (one pass over the candidate masters) ends, and tries each
+        /// address at most once.
         #[test]
         fn every_round_ends_and_tries_each_address_once(steps in prop::collection::vec((0u8..5, 0usize..6), 1..200)) {
             let names = ["a", "b", "c", "d", "e", "f"].map(address);

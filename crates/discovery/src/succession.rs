@@ -1,8 +1,8 @@
 //! The client's side of the long poll for the next leader.
 //!
-//! The leader names its [`Term`] in its responses. Any master answers `GET /next-leader?after=TERM` once it knows the
-//! leader of a later term. That answer proves that the client's leader was replaced. Silence proves nothing, so a client
-//! never leaves a leader that is only slow.
+//! The leader names its [`Term`] in its responses. Any master answers `GET /next-leader?after=TERM`
+//! once it knows the leader of a later term. That answer proves that the client's leader was
+//! replaced. Silence proves nothing, so a client never leaves a leader that is only slow.
 
 use std::future::pending;
 use std::time::Duration;
@@ -21,10 +21,11 @@ pub const TERM_HEADER: &str = "mezzo-term";
 /// The path of the long poll.
 pub const NEXT_LEADER_PATH: &str = "/next-leader";
 
-/// Maximum number of masters that a client polls. Of five masters, they include a member of every majority, even if
-/// one address is another name of the old leader.
+/// Maximum number of masters that a client polls. Of five masters, they include a member of every
+/// majority, even if one address is another name of the old leader.
 const POLLED_MAX: usize = 3;
-/// Time after which the polls start again, with the current addresses and new connections. Masters wait 30 s.
+/// Time after which the polls start again, with the current addresses and new connections. Masters
+/// wait 30 s.
 const POLL_DURATION: Duration = Duration::from_secs(25);
 /// Pauses after a failed poll. The master may be restarting, or too old to know the path.
 const PAUSES: Pauses =
@@ -56,8 +57,8 @@ pub fn successor_in<B>(response: &Response<B>) -> Option<Address> {
 }
 
 impl Detector {
-    /// Waits until another master names the successor of `leader`. `poll` gets [`Term::poll_uri`] from the given master,
-    /// and returns [`successor_in`] the response. Cancel-safe.
+    /// Waits until another master names the successor of `leader`. `poll` gets [`Term::poll_uri`]
+    /// from the given master, and returns [`successor_in`] the response. Cancel-safe.
     pub async fn wait_for_successor<F: Future<Output = Option<Address>>>(
         &self,
         leader: &str,

@@ -1,13 +1,14 @@
 //! Decides how a master maintains its znode, without I/O.
 //!
-//! The logic is level-triggered: it compares the existing znodes with the desired state and returns one step, such as
-//! creating or deleting a znode. It runs again after every step and every change. A step that fails because the
-//! ZooKeeper connection broke is therefore simply repeated.
+//! The logic is level-triggered: it compares the existing znodes with the desired state and returns
+//! one step, such as creating or deleting a znode. It runs again after every step and every change.
+//! A step that fails because the ZooKeeper connection broke is therefore simply repeated.
 //!
-//! Clients take the znode with the lowest sequence number for the leader, so a leader deletes all znodes with a lower
-//! number than its own. Those znodes belong to a dead leader whose session has not expired, or to live followers, which
-//! then create new znodes with higher numbers. If two masters both believe they are the leader, their deletions are
-//! rate-limited until raft deposes one of them.
+//! Clients take the znode with the lowest sequence number for the leader, so a leader deletes all
+//! znodes with a lower number than its own. Those znodes belong to a dead leader whose session has
+//! not expired, or to live followers, which then create new znodes with higher numbers. If two
+//! masters both believe they are the leader, their deletions are rate-limited until raft deposes
+//! one of them.
 
 use std::time::Duration;
 
@@ -20,7 +21,8 @@ use crate::announcement::NodeName;
 pub(crate) enum ZnodeOwner {
     /// The znode was created by this master in its current ZooKeeper session.
     CurrentSession,
-    /// The znode contains this master's address, so this master is assumed to have created it in an earlier session.
+    /// The znode contains this master's address, so this master is assumed to have created it in an
+    /// earlier session.
     EarlierSession,
     Other,
 }
@@ -40,7 +42,8 @@ pub(crate) enum DesiredState {
     Absent,
     /// This master should have a znode, at any position in the list of masters.
     Listed,
-    /// This master's znode should have the lowest sequence number, which marks the master as the leader.
+    /// This master's znode should have the lowest sequence number, which marks the master as the
+    /// leader.
     First,
 }
 
@@ -61,44 +64,47 @@ const DISPUTE_DELAY: Duration = Duration::from_secs(1);
 /// The state that a master keeps between two steps of maintaining its znode.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Announcement {
-    /// True while this master still has to delete and recreate its znode after a failed campaign. The new znode gets
-    /// the highest sequence number, so another master becomes first in the list and campaigns.
+    /// True while this master still has to delete and recreate its znode after a failed campaign.
+    /// The new znode gets the highest sequence number, so another master becomes first in the list
+    /// and campaigns.
     must_step_back: bool,
     /// Monotonic time until which this leader deletes no znodes of other masters. It is set to
-    /// [`DISPUTE_DELAY`] from now when a rival leader has deleted this master's znode, so that the two do not
-    /// delete each other's znodes in a loop.
+    /// [`DISPUTE_DELAY`] from now when a rival leader has deleted this master's znode, so that the
+    /// two do not delete each other's znodes in a loop.
     quiet_until_mono_ns: u64,
-    /// True if this leader's znode was first when it was last seen. If the znode then disappears, a rival leader has
-    /// deleted it.
+    /// True if this leader's znode was first when it was last seen. If the znode then disappears, a
+    /// rival leader has deleted it.
     was_first: bool,
 }
 
 impl Announcement {
-    /// Requests that this master's znode is deleted and recreated, which moves it to the end of the list of masters.
+    /// Requests that this master's znode is deleted and recreated, which moves it to the end of the
+    /// list of masters.
     pub fn step_back(&mut self) {
         self.must_step_back = true;
     }
 
-    /// Records that this master became the leader. Clients assume that the znode with the lowest sequence number
-    /// belongs to the leader. The next calls to `step` therefore delete all znodes with a lower number than this
-    /// master's znode, without delay.
+    /// Records that this master became the leader. Clients assume that the znode with the lowest
+    /// sequence number belongs to the leader. The next calls to `step` therefore delete all znodes
+    /// with a lower number than this master's znode, without delay.
     pub fn begin_to_lead(&mut self) {
         self.quiet_until_mono_ns = 0;
         self.was_first = false;
     }
 
-    /// Records that a new ZooKeeper session has begun. This master's znode expired with the old session, so a missing
-    /// znode does not mean that a rival leader has deleted it.
+    /// Records that a new ZooKeeper session has begun. This master's znode expired with the old
+    /// session, so a missing znode does not mean that a rival leader has deleted it.
     pub fn begin_session(&mut self) {
         self.was_first = false;
     }
 
-    /// Returns the next action that brings this master's znode closer to the `desired` state. `nodes` are the znodes of
-    /// all masters, sorted by sequence number.
+    /// Returns the next action that brings this master's znode closer to the `desired` state.
+    /// `nodes` are the znodes of all masters, sorted by sequence number.
     pub fn step(&mut self, now: Now, desired: DesiredState, nodes: &[Node]) -> Step {
         let is_ours = |node: &&Node| node.owner == ZnodeOwner::CurrentSession;
         let position = nodes.iter().position(|node| node.owner == ZnodeOwner::CurrentSession);
-        // If the response to a create request was lost, the retry may have created a second znode for this master.
+        // If the response to a create request was lost, the retry may have created a second znode
+        // for this master.
         if let Some(duplicate) = nodes.iter().filter(is_ours).nth(1) {
             return Step::Delete(duplicate.name.clone());
         }
@@ -289,8 +295,8 @@ mod tests {
     }
 
     proptest! {
-        /// However the masters' actions interleave, the list of znodes becomes stable: the leader's znode is first, and
-        /// every other master has a znode after it.
+        /// However the masters' actions interleave, the list of znodes becomes stable: the leader's
+        /// znode is first, and every other master has a znode after it.
         #[test]
         fn the_leader_ends_up_first(
             actions in prop::collection::vec((0usize..4, 0u8..3, any::<bool>()), 0..60),

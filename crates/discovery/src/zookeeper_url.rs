@@ -15,7 +15,8 @@ const MAX_SERVERS: usize = 32;
 /// Maximum number of bytes read from a file with a URL.
 const MAX_FILE_BYTES: u64 = 64 << 10;
 
-/// A ZooKeeper ensemble, the path under which masters announce themselves, and optional credentials.
+/// A ZooKeeper ensemble, the path under which masters announce themselves, and optional
+/// credentials.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ZooKeeperUrl {
     servers: Vec<Address>,
@@ -30,8 +31,8 @@ struct Credentials {
     password: String,
 }
 
-/// Reason why a ZooKeeper URL is invalid, for example "zk:// is missing". It is printed after a general error message
-/// that shows the expected format.
+/// Reason why a ZooKeeper URL is invalid, for example "zk:// is missing". It is printed after a
+/// general error message that shows the expected format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum BadZooKeeperUrl {
     #[error("zk:// is missing")]
@@ -69,8 +70,8 @@ pub enum ZooKeeperFlagError {
 }
 
 impl ZooKeeperUrl {
-    /// Parses a flag that is a URL, or `file:///path` of a file with a URL. A file keeps the password out of
-    /// the process list.
+    /// Parses a flag that is a URL, or `file:///path` of a file with a URL. A file keeps the
+    /// password out of the process list.
     ///
     /// # Errors
     /// The file cannot be read, or the URL is invalid.
@@ -94,14 +95,15 @@ impl ZooKeeperUrl {
         self.credentials.as_ref().and(flag.trim().strip_prefix("file://")).map(PathBuf::from)
     }
 
-    /// Parses a URL. The default port is 2181. As in Mesos, the path must not be the root, and the user and
-    /// password are not percent-decoded.
+    /// Parses a URL. The default port is 2181. As in Mesos, the path must not be the root, and the
+    /// user and password are not percent-decoded.
     ///
     /// # Errors
     /// A part is missing or invalid. The error omits the text, which may contain a password.
     pub fn parse(text: &str) -> Result<Self, BadZooKeeperUrl> {
         let rest = text.trim().strip_prefix("zk://").ok_or(BadZooKeeperUrl::Scheme)?;
-        // Split at the last `@`, because a password may contain `@` but host names and paths do not.
+        // Split at the last `@`, because a password may contain `@` but host names and paths do
+        // not.
         let (credentials, rest) = match rest.rsplit_once('@') {
             None => (None, rest),
             Some((pair, rest)) => {

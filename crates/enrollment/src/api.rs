@@ -1,4 +1,5 @@
-//! The masters' API: `POST` with JSON. A refusal has a plain-text reason. Times are in seconds since 1970.
+//! The masters' API: `POST` with JSON. A refusal has a plain-text reason. Times are in seconds
+//! since 1970.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,21 +12,26 @@ use crate::{Holder, Machine, Secret, Subject, TokenKind};
 
 /// The prefix of all paths.
 pub const PREFIX: &str = "/cluster/v1";
-/// Answers a [`JoinRequest`] with a [`JoinResponse`], or with 410 (Gone) if the caller must generate new keys.
+/// Answers a [`JoinRequest`] with a [`JoinResponse`], or with 410 (Gone) if the caller must
+/// generate new keys.
 pub const JOIN_PATH: &str = "/cluster/v1/join";
-/// Answers a [`SigningRequest`] of an enrolled key with a [`Renewal`]. The caller needs no valid certificate.
+/// Answers a [`SigningRequest`] of an enrolled key with a [`Renewal`]. The caller needs no valid
+/// certificate.
 pub const RENEW_PATH: &str = "/cluster/v1/renew";
-/// Executes a [`LeaveRequest`], or answers 410 (Gone) if the machine is no member. The caller needs no valid certificate.
+/// Executes a [`LeaveRequest`], or answers 410 (Gone) if the machine is no member. The caller needs
+/// no valid certificate.
 pub const LEAVE_PATH: &str = "/cluster/v1/leave";
 /// Streams a line with the [`Roster`] to a daemon, at once and after each change.
 pub const ROSTER_PATH: &str = "/cluster/v1/roster";
 /// Executes an administrator's [`Call`].
 pub const ADMIN_PATH: &str = "/cluster/v1/admin";
 
-/// Interval of the empty lines in the roster's stream, without which a daemon would not notice a frozen leader.
+/// Interval of the empty lines in the roster's stream, without which a daemon would not notice a
+/// frozen leader.
 pub const HEARTBEAT: Duration = Duration::from_secs(5);
 
-/// A certificate signing request (PKCS #10) in PEM format. Its signature proves that the sender has the private key.
+/// A certificate signing request (PKCS #10) in PEM format. Its signature proves that the sender has
+/// the private key.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct SigningRequest(pub String);
 
@@ -84,7 +90,8 @@ pub enum LeaveStep {
     RemoveMachine,
 }
 
-/// An administrator's request. The methods of [`Client`](crate::Client) describe the calls and their responses.
+/// An administrator's request. The methods of [`Client`](crate::Client) describe the calls and
+/// their responses.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum Call {
@@ -162,7 +169,8 @@ impl Member {
         self.keys.contains_key(&Holder::Master)
     }
 
-    /// Returns the daemon that may remove the machine: its master, or else its agent, or else its router.
+    /// Returns the daemon that may remove the machine: its master, or else its agent, or else its
+    /// router.
     pub fn main_holder(&self) -> Option<Holder> {
         let ranking = [Holder::Master, Holder::Agent, Holder::Router];
         ranking.into_iter().find(|holder| self.keys.contains_key(holder))

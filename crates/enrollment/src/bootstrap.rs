@@ -12,12 +12,14 @@ use crate::{Ca, Directory, EnrollmentError, Holder, Machine, Member};
 
 /// Default lifetime of certificates.
 pub const DEFAULT_LIFETIME: Duration = Duration::from_hours(30 * 24);
-/// The masters keep a revocation for a whole lifetime, so the lifetime also limits the size of the roster.
+/// The masters keep a revocation for a whole lifetime, so the lifetime also limits the size of the
+/// roster.
 const LIFETIMES: RangeInclusive<Duration> =
     Duration::from_secs(10)..=Duration::from_hours(365 * 24);
 
-/// Creates a CA and the certificates of the first master's machine. `address` is that master's `host:port`. The master
-/// records its machine when it first leads. Does nothing if the directories are complete.
+/// Creates a CA and the certificates of the first master's machine. `address` is that master's
+/// `host:port`. The master records its machine when it first leads. Does nothing if the directories
+/// are complete.
 ///
 /// # Errors
 /// A name or the lifetime is invalid, or a file cannot be written.

@@ -24,7 +24,8 @@ const BACKDATE: Duration = Duration::from_hours(1);
 /// The start of 2026, as the time since 1970. A clock that shows an earlier time has not been set.
 const EARLIEST_TIME: Duration = Duration::from_hours(20_454 * 24);
 
-/// The common name in a request to leave. A replayed request of a join or renewal thus cannot remove a machine.
+/// The common name in a request to leave. A replayed request of a join or renewal thus cannot
+/// remove a machine.
 const LEAVE_NAME: &str = "leave the cluster";
 
 /// The identity that a certificate states.
@@ -86,11 +87,12 @@ impl fmt::Debug for Ca {
 impl Ca {
     pub fn generate() -> Result<Self, Error> {
         let key = KeyPair::generate()?;
-        // Give each CA a unique name. A peer that trusts another CA then reports "unknown issuer", which is clearer than
-        // "bad signature".
+        // Give each CA a unique name. A peer that trusts another CA then reports "unknown issuer",
+        // which is clearer than "bad signature".
         let name = format!("Mezzo cluster authority {}", Uuid::new_v4());
         let mut params = params(&name, Vec::new(), CA_LIFETIME)?;
-        // This certificate is never renewed, so it must still be valid after a wrong clock is corrected.
+        // This certificate is never renewed, so it must still be valid after a wrong clock is
+        // corrected.
         params.not_before = OffsetDateTime::UNIX_EPOCH;
         params.not_after = params.not_after.max(params.not_before + EARLIEST_TIME + CA_LIFETIME);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -128,8 +130,8 @@ impl Ca {
         Ok(certificate + if subject.holder == Holder::Master { &self.certificate } else { "" })
     }
 
-    /// Returns a certificate in PEM format. For a master's or a scheduler's principal, adds the DNS name by which clients
-    /// recognise that daemon.
+    /// Returns a certificate in PEM format. For a master's or a scheduler's principal, adds the DNS
+    /// name by which clients recognise that daemon.
     pub fn sign(
         &self,
         Certified { principal, mut hosts }: Certified,
@@ -149,7 +151,8 @@ impl Ca {
 fn params(name: &str, hosts: Vec<String>, lifetime: Duration) -> Result<CertificateParams, Error> {
     let mut params = CertificateParams::new(hosts)?;
     params.distinguished_name.push(DnType::CommonName, name);
-    // The default serial number depends only on the key, so a renewal would repeat it. Firefox refuses that.
+    // The default serial number depends only on the key, so a renewal would repeat it. Firefox
+    // refuses that.
     params.serial_number = Some(SerialNumber::from_slice(Uuid::new_v4().as_bytes()));
     let now = OffsetDateTime::now_utc();
     (params.not_before, params.not_after) = (now - BACKDATE, now + lifetime.min(CA_LIFETIME));

@@ -60,8 +60,8 @@ impl Client {
         self.0.call(ADMIN_PATH, &Call::ListMachines).await
     }
 
-    /// Revokes the keys of the machine with this name or host, and closes its connections. A master first leaves the Raft
-    /// group. The leader refuses to remove its own machine.
+    /// Revokes the keys of the machine with this name or host, and closes its connections. A master
+    /// first leaves the Raft group. The leader refuses to remove its own machine.
     pub async fn remove_machine(&self, name: &str) -> Result<Member> {
         self.0.call(ADMIN_PATH, &Call::RemoveMachine { name: name.to_owned() }).await
     }

@@ -29,7 +29,8 @@ const MASTERS: &str = "masters";
 /// Exists from the creation of the CA until the first master has created the replicated log.
 const NEW_CLUSTER: &str = "new-cluster";
 
-/// Maximum time between renewals. A certificate thus has almost its whole lifetime left when an outage begins.
+/// Maximum time between renewals. A certificate thus has almost its whole lifetime left when an
+/// outage begins.
 const RENEWAL_INTERVAL_MAX: Duration = Duration::from_hours(1);
 
 type Result<T> = std::result::Result<T, EnrollmentError>;
@@ -63,7 +64,8 @@ impl Directory {
         Self(path.into())
     }
 
-    /// Returns the directory of `--tls-cert`, or `None` if the cluster does not manage that certificate.
+    /// Returns the directory of `--tls-cert`, or `None` if the cluster does not manage that
+    /// certificate.
     pub fn of(flags: &IdentityFlags) -> Option<Self> {
         let certificate = std::path::absolute(flags.tls_cert.as_ref()?).ok()?;
         let directory = Self::new(certificate.parent()?);
@@ -165,7 +167,8 @@ impl Directory {
         Ok(SigningRequest::for_leaving(&KeyPair::from_pem(&self.read(KEY)?)?)?)
     }
 
-    /// Returns a request for the key of the previous attempt, if there was an attempt. The masters recognise that key.
+    /// Returns a request for the key of the previous attempt, if there was an attempt. The masters
+    /// recognise that key.
     pub(crate) fn join_request(&self) -> Result<SigningRequest> {
         match [PENDING_KEY, KEY].into_iter().find(|name| self.0.join(name).exists()) {
             Some(name) => self.request_for(name),

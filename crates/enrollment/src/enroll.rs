@@ -26,14 +26,15 @@ pub struct Joined {
     pub user: Option<User>,
 }
 
-/// Redeems a token, and fills the directories. A user passes no machine, and one directory for [`Holder::User`]. The leader
-/// refuses a machine whose `routes` overlap the cluster network.
+/// Redeems a token, and fills the directories. A user passes no machine, and one directory for
+/// [`Holder::User`]. The leader refuses a machine whose `routes` overlap the cluster network.
 ///
-/// The keys are stored before the request is sent. A join can therefore be repeated at any point, even if its token
-/// works only once or has expired since.
+/// The keys are stored before the request is sent. A join can therefore be repeated at any point,
+/// even if its token works only once or has expired since.
 ///
 /// # Errors
-/// No master proves that it has the token's CA, the leader refuses the token or a name, or a file cannot be written.
+/// No master proves that it has the token's CA, the leader refuses the token or a name, or a file
+/// cannot be written.
 pub async fn join(
     token: &Token,
     machine: Option<&Machine>,
@@ -66,11 +67,13 @@ pub(crate) fn install(directories: &[(Holder, Directory)], response: &JoinRespon
     directories.iter().try_for_each(|(holder, directory)| directory.install(*holder, response))
 }
 
-/// Renews a user's certificate and list of masters, unless that happened recently. Works after the certificate has
-/// expired. Does nothing for a daemon's certificate, or for a certificate that the cluster does not manage.
+/// Renews a user's certificate and list of masters, unless that happened recently. Works after the
+/// certificate has expired. Does nothing for a daemon's certificate, or for a certificate that the
+/// cluster does not manage.
 ///
 /// # Errors
-/// The masters are unreachable or refuse the key, or a file cannot be written. The old certificate may still be valid.
+/// The masters are unreachable or refuse the key, or a file cannot be written. The old certificate
+/// may still be valid.
 pub async fn renew_if_due(flags: &IdentityFlags) -> Result<()> {
     let Some(directory) = Directory::of(flags) else { return Ok(()) };
     let enrollment = directory.enrollment()?;

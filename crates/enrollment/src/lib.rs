@@ -1,9 +1,9 @@
 //! Enrollment of machines and users in a cluster that manages its own certificates.
 //!
-//! [`init`] creates the certificate authority (CA) on the first master. Other machines and users [`join`] with a
-//! [`Token`]. Each daemon or user keeps its private key in a [`Directory`], and sends the masters only signing requests.
-//! The key identifies its holder: a repeated join and a renewal prove the key, and a removal revokes it. The masters'
-//! side is `mezzo-master-authority`.
+//! [`init`] creates the certificate authority (CA) on the first master. Other machines and users
+//! [`join`] with a [`Token`]. Each daemon or user keeps its private key in a [`Directory`], and
+//! sends the masters only signing requests. The key identifies its holder: a repeated join and a
+//! renewal prove the key, and a removal revokes it. The masters' side is `mezzo-master-authority`.
 //!
 //! | Module | Contents |
 //! |---|---|

@@ -1,4 +1,5 @@
-//! The principal and the names in each certificate. The masters derive both, and ignore those in a signing request.
+//! The principal and the names in each certificate. The masters derive both, and ignore those in a
+//! signing request.
 
 use std::net::IpAddr;
 
@@ -90,7 +91,8 @@ pub fn check_user_name(name: &str) -> Result<(), NameError> {
 pub struct Machine {
     /// A host name or an IP address.
     pub name: String,
-    /// The host names and IP addresses for the certificates. They must include the host that the daemons announce.
+    /// The host names and IP addresses for the certificates. They must include the host that the
+    /// daemons announce.
     pub hosts: Vec<String>,
 }
 
@@ -107,7 +109,8 @@ impl Machine {
         }
     }
 
-    /// Returns one spelling for all spellings of a host that TLS clients treat as equal. Rejects wildcards.
+    /// Returns one spelling for all spellings of a host that TLS clients treat as equal. Rejects
+    /// wildcards.
     pub fn canonical_host(host: &str) -> Result<String, NameError> {
         if let Ok(ip) = host.trim_matches(['[', ']']).parse::<IpAddr>() {
             return Ok(ip.to_canonical().to_string());
@@ -133,7 +136,8 @@ impl Machine {
     }
 
     pub fn subject(&self, holder: Holder) -> Subject {
-        // With the machine's hosts, a compromised router could pose as the other daemons of its machine.
+        // With the machine's hosts, a compromised router could pose as the other daemons of its
+        // machine.
         let is_server = holder.is_daemon() && holder != Holder::Router;
         let hosts = if is_server { self.hosts.clone() } else { Vec::new() };
         Subject { holder, name: self.name.clone(), hosts }

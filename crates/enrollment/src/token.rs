@@ -1,4 +1,5 @@
-//! The text of a token: `mezzo-KIND-DATA`, where DATA is the CA's fingerprint, the secret and the masters in Base64.
+//! The text of a token: `mezzo-KIND-DATA`, where DATA is the CA's fingerprint, the secret and the
+//! masters in Base64.
 
 use std::fmt::{self, Display};
 use std::str::FromStr;
@@ -72,7 +73,8 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// A token for `mezzo cluster join` or `mezzo login`. `Display` shows the secret, and `Debug` hides it.
+/// A token for `mezzo cluster join` or `mezzo login`. `Display` shows the secret, and `Debug` hides
+/// it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Token {
     /// Tells the client which certificates to request. The masters rely only on their own record.

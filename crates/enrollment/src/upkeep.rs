@@ -1,4 +1,5 @@
-//! The background work of a daemon: it renews the certificate, follows the roster, and stores the roster.
+//! The background work of a daemon: it renews the certificate, follows the roster, and stores the
+//! roster.
 
 use std::convert::Infallible;
 use std::io;
@@ -21,7 +22,8 @@ use crate::{Ca, Directory, Enrollment, EnrollmentError, Holder};
 /// Initial and maximum delay after a failure. The delay doubles each time.
 const RETRY_INITIAL: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(3);
-/// Interval at which a daemon compares its certificate with the clock, which may be set at any time.
+/// Interval at which a daemon compares its certificate with the clock, which may be set at any
+/// time.
 const VALIDITY_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 type Result<T> = std::result::Result<T, EnrollmentError>;
@@ -61,8 +63,9 @@ struct Daemon {
 }
 
 impl Upkeep {
-    /// Loads the stored roster into `identity`, and starts the work. Returns `None` if the cluster does not manage the
-    /// certificate in `flags`. A master must also run [`follow`](Self::follow) while it does not lead.
+    /// Loads the stored roster into `identity`, and starts the work. Returns `None` if the cluster
+    /// does not manage the certificate in `flags`. A master must also run [`follow`](Self::follow)
+    /// while it does not lead.
     ///
     /// # Errors
     /// A file in the certificate's directory is missing or invalid.
@@ -92,7 +95,8 @@ impl Upkeep {
         self.daemon.ca.as_ref()
     }
 
-    /// Waits for the first renewal, if the certificate is not valid now or is about to expire. Cancel-safe.
+    /// Waits for the first renewal, if the certificate is not valid now or is about to expire.
+    /// Cancel-safe.
     pub async fn valid_certificate(&self) {
         let Daemon { directory, enrollment, is_renewed, .. } = &*self.daemon;
         let now = SystemTime::now();
@@ -109,8 +113,9 @@ impl Upkeep {
 }
 
 impl Daemon {
-    /// Renews at the start, and then at intervals of the monotonic clock. A wrong date thus cannot postpone a renewal.
-    /// Renews early if a correction of the clock has made the certificate invalid.
+    /// Renews at the start, and then at intervals of the monotonic clock. A wrong date thus cannot
+    /// postpone a renewal. Renews early if a correction of the clock has made the certificate
+    /// invalid.
     async fn keep_renewed(self: Arc<Self>) -> Infallible {
         loop {
             let mut retry = Retry::new("renew the certificate");
@@ -132,7 +137,8 @@ impl Daemon {
     async fn renew(&self) -> Result<String> {
         let Self { directory, enrollment, identity, .. } = self;
         let certificate = match &self.ca {
-            // A master signs its own certificate, because masters with expired certificates could not elect a leader.
+            // A master signs its own certificate, because masters with expired certificates could
+            // not elect a leader.
             Some(ca) => {
                 let key = directory.renewal_request()?.verify()?;
                 ca.issue(&enrollment.subject, &key, enrollment.lifetime())?
@@ -144,7 +150,8 @@ impl Daemon {
         Ok(certificate)
     }
 
-    /// Stores each roster, so that a daemon that starts during an outage of the masters still knows the revocations.
+    /// Stores each roster, so that a daemon that starts during an outage of the masters still knows
+    /// the revocations.
     async fn keep_stored(self: Arc<Self>, mut rosters: watch::Receiver<Arc<Roster>>) -> Infallible {
         while rosters.changed().await.is_ok() {
             let mut retry = Retry::new("store the users and revocations");
@@ -213,7 +220,8 @@ async fn wait_until_invalid(certificate: &str) {
     tracing::warn!("the certificate is not valid at this machine's time; renewing it");
 }
 
-/// Exponential backoff. Logs each new error once, but no error that passes as quickly as an election.
+/// Exponential backoff. Logs each new error once, but no error that passes as quickly as an
+/// election.
 struct Retry {
     action: &'static str,
     delay: Duration,

@@ -11,11 +11,13 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls::{Error, RootCertStore};
 
-/// Returns whether `time` is in the validity period of the first certificate in `pem`. Checks nothing else.
+/// Returns whether `time` is in the validity period of the first certificate in `pem`. Checks
+/// nothing else.
 pub(crate) fn is_valid_at(pem: &str, time: SystemTime) -> bool {
     let Ok(certificate) = CertificateDer::from_pem_slice(pem.as_bytes()) else { return false };
     let time = UnixTime::since_unix_epoch(time.duration_since(UNIX_EPOCH).unwrap_or_default());
-    // The portable client has no X.509 parser. The verifier checks the period before the issuer, the usage and the name.
+    // The portable client has no X.509 parser. The verifier checks the period before the issuer,
+    // the usage and the name.
     let provider = Arc::new(ring::default_provider());
     let verifier = BoundedServerVerifier::new(Arc::new(RootCertStore::empty()), &provider);
     let name = ServerName::from(std::net::Ipv4Addr::LOCALHOST);

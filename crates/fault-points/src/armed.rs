@@ -28,7 +28,8 @@ enum Action {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Trigger {
     action: Action,
-    /// The action runs the n-th time that the fault point is reached, counted from 1. `None` means every time.
+    /// The action runs the n-th time that the fault point is reached, counted from 1. `None` means
+    /// every time.
     nth_hit: Option<u32>,
 }
 
@@ -38,9 +39,9 @@ struct FaultConfig {
     triggers: Vec<Vec<Trigger>>,
     hits: Vec<AtomicU32>,
     once_file: Option<PathBuf>,
-    /// File to which the name of each fault point is appended when the point is first reached. The file is reopened for
-    /// each write: a forked child closes all inherited descriptors, so a descriptor that was kept open would be invalid
-    /// there.
+    /// File to which the name of each fault point is appended when the point is first reached. The
+    /// file is reopened for each write: a forked child closes all inherited descriptors, so a
+    /// descriptor that was kept open would be invalid there.
     seen_file: Option<PathBuf>,
 }
 
@@ -91,8 +92,8 @@ pub fn arm() -> Result<(), ArmError> {
     Ok(())
 }
 
-/// Returns the environment variables that configure fault points. Pass them to a child daemon that starts with an empty
-/// environment.
+/// Returns the environment variables that configure fault points. Pass them to a child daemon that
+/// starts with an empty environment.
 pub fn variables() -> impl Iterator<Item = (&'static str, OsString)> {
     [ACTIONS_VAR, ONCE_VAR, SEEN_VAR]
         .into_iter()

@@ -1,18 +1,20 @@
 //! Fault points: named steps at which a test can kill or delay a daemon.
 //!
-//! Mark a step with `mezzo_fault_points::hit!("agent.launch.asked")`. A name that is not in [`POINTS`] does not
-//! compile. Without the `armed` feature, as in release builds, a mark compiles to nothing. With the feature but
-//! without the variables below, a mark costs one relaxed load.
+//! Mark a step with `mezzo_fault_points::hit!("agent.launch.asked")`. A name that is not in
+//! [`POINTS`] does not compile. Without the `armed` feature, as in release builds, a mark compiles
+//! to nothing. With the feature but without the variables below, a mark costs one relaxed load.
 //!
 //! [`arm`] reads these environment variables once:
 //!
-//! - `MEZZO_FAULT_POINTS`: `point=action` or `point=action@n`, separated by semicolons. The action runs on the
-//!   n-th hit (counted from 1), or on every hit without `@n`. Actions are `kill` (SIGKILL) and `sleep(ms)`.
-//! - `MEZZO_FAULT_POINTS_ONCE`: a file. `kill` acts only in the process that removes it, so exactly one process
-//!   dies.
+//! - `MEZZO_FAULT_POINTS`: `point=action` or `point=action@n`, separated by semicolons. The action
+//!   runs on the n-th hit (counted from 1), or on every hit without `@n`. Actions are `kill`
+//!   (SIGKILL) and `sleep(ms)`.
+//! - `MEZZO_FAULT_POINTS_ONCE`: a file. `kill` acts only in the process that removes it, so exactly
+//!   one process dies.
 //! - `MEZZO_FAULT_POINTS_SEEN`: a file to which each point's name is appended on its first hit.
 //!
-//! The `fail` crate is similar, but takes a lock and hashes a name on each hit, and has no kill action.
+//! The `fail` crate is similar, but takes a lock and hashes a name on each hit, and has no kill
+//! action.
 
 mod points;
 
@@ -39,7 +41,8 @@ pub fn variables() -> impl Iterator<Item = (&'static str, std::ffi::OsString)> {
     std::iter::empty()
 }
 
-/// Called by `hit!` when a fault point is reached. Does nothing, because the `armed` feature is disabled.
+/// Called by `hit!` when a fault point is reached. Does nothing, because the `armed` feature is
+/// disabled.
 #[cfg(not(feature = "armed"))]
 #[inline(always)]
 pub fn reached(_: usize) {}

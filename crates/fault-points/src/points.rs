@@ -3,8 +3,8 @@
 /// A named step of a daemon.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Point {
-    /// The name, in the form `process.component.step`. In code that several daemons share, the name starts with the
-    /// component instead, as in `raft.persisting`.
+    /// The name, in the form `process.component.step`. In code that several daemons share, the name
+    /// starts with the component instead, as in `raft.persisting`.
     pub name: &'static str,
     /// Description of the moment at which the point is reached.
     pub when: &'static str,

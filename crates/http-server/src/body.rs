@@ -18,13 +18,14 @@ use crate::memory::partial_body::{AbortReason, PART, PartialBody};
 #[derive(Debug)]
 pub struct BufferedBody {
     pub bytes: Bytes,
-    /// The reservation of the body's memory in the budget. Keep it for as long as any data derived from the body
-    /// exists.
+    /// The reservation of the body's memory in the budget. Keep it for as long as any data derived
+    /// from the body exists.
     pub charge: Arc<Charge>,
 }
 
 impl BufferedBody {
-    /// Parses the body. A large body is parsed on a blocking thread, so that it does not delay other requests.
+    /// Parses the body. A large body is parsed on a blocking thread, so that it does not delay
+    /// other requests.
     pub async fn parse<T: Send + 'static>(
         &self,
         parse: impl FnOnce(Bytes) -> T + Send + 'static,
@@ -70,8 +71,8 @@ impl BodyError {
 /// Reads a body to its end.
 ///
 /// # Errors
-/// The body exceeds `limit` bytes or times out, the memory budget is exhausted, or the peer aborts. See
-/// [`BodyError::status`].
+/// The body exceeds `limit` bytes or times out, the memory budget is exhausted, or the peer aborts.
+/// See [`BodyError::status`].
 pub async fn read_body(
     headers: &HeaderMap,
     mut body: Body,
@@ -95,8 +96,8 @@ pub async fn read_body(
     loop {
         let received = only_chunk.as_ref().map_or(buffer.len(), Bytes::len);
         let frame = match body.is_end_stream() {
-            // The whole body has arrived, so apply no timeout. This read may still wait, because the connection limits
-            // how many responses are prepared at once; see `response_slots`.
+            // The whole body has arrived, so apply no timeout. This read may still wait, because
+            // the connection limits how many responses are prepared at once; see `response_slots`.
             true => body.frame().await,
             // Cancel-safe: a frame is either received in full or stays in the body.
             false => tokio::select! {
@@ -189,7 +190,8 @@ mod tests {
         assert_eq!(error.status(), StatusCode::REQUEST_TIMEOUT, "{error}");
     }
 
-    /// Regression test: eight uploads that stalled near their end blocked all large requests for 15 minutes.
+    /// Regression test: eight uploads that stalled near their end blocked all large requests for 15
+    /// minutes.
     #[tokio::test]
     async fn stalled_bodies_make_room_for_other_requests() {
         let budget = Budget::new(512 * 1024);

@@ -1,5 +1,5 @@
-//! CPU-intensive requests, such as large bodies and queries about the whole cluster. They must not block the
-//! runtime's threads, and one client must not starve other clients.
+//! CPU-intensive requests, such as large bodies and queries about the whole cluster. They must not
+//! block the runtime's threads, and one client must not starve other clients.
 
 use std::sync::{Arc, LazyLock};
 use std::thread::available_parallelism;
@@ -9,15 +9,15 @@ use mezzo_permits::Permits;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::{JoinError, spawn_blocking};
 
-/// Size from which a body is parsed on a blocking thread. The threshold is low, because a malicious protobuf body can
-/// decode to a hundred times its size.
+/// Size from which a body is parsed on a blocking thread. The threshold is low, because a malicious
+/// protobuf body can decode to a hundred times its size.
 const LARGE_BODY: usize = 128 * 1024;
 
 static LARGE_BODIES: HeavyWork = HeavyWork::new();
 
 tokio::task_local! {
-    /// The connection of the request that the current task is handling. CPU-intensive work counts against the limits of
-    /// this connection.
+    /// The connection of the request that the current task is handling. CPU-intensive work counts
+    /// against the limits of this connection.
     static CONNECTION: Connection;
 }
 
@@ -25,16 +25,18 @@ tokio::task_local! {
 static PRINCIPALS: LazyLock<Permits<Principal>> =
     LazyLock::new(|| Permits::new(cpus_divided_by(4)));
 
-/// The state that limits the CPU-intensive work of one connection. All requests of the connection share it.
+/// The state that limits the CPU-intensive work of one connection. All requests of the connection
+/// share it.
 #[derive(Debug, Clone)]
 pub(crate) struct Connection {
     semaphore: Arc<Semaphore>,
     principal: ConnectionPrincipal,
 }
 
-/// Limits how many jobs of one kind of CPU-intensive work run at once. There is one slot for every two CPUs, and each
-/// job takes a slot. A connection may use one slot at a time. A principal may use at most half of the slots, because a
-/// client could otherwise take all slots by opening more connections.
+/// Limits how many jobs of one kind of CPU-intensive work run at once. There is one slot for every
+/// two CPUs, and each job takes a slot. A connection may use one slot at a time. A principal may
+/// use at most half of the slots, because a client could otherwise take all slots by opening more
+/// connections.
 #[derive(Debug)]
 pub struct HeavyWork {
     slots: LazyLock<Semaphore>,
@@ -49,7 +51,8 @@ impl HeavyWork {
         Self { slots: LazyLock::new(|| Semaphore::new(cpus_divided_by(2))) }
     }
 
-    /// Waits for a slot and runs `work` on a blocking thread. Started work finishes even if the client disconnects.
+    /// Waits for a slot and runs `work` on a blocking thread. Started work finishes even if the
+    /// client disconnects.
     ///
     /// # Errors
     /// The work panicked, or the process is shutting down.
@@ -57,8 +60,8 @@ impl HeavyWork {
         &'static self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, JoinError> {
-        // Wait for the per-connection and per-principal limits before waiting for a slot. Each connection then has at
-        // most one job in the queue for slots, which all connections share.
+        // Wait for the per-connection and per-principal limits before waiting for a slot. Each
+        // connection then has at most one job in the queue for slots, which all connections share.
         let permits = acquire_permits().await;
         // `acquire` cannot fail, because the semaphore is never closed.
         let slot = self.slots.acquire().await.ok();
@@ -82,15 +85,15 @@ impl Connection {
         Self { semaphore: Arc::new(Semaphore::new(1)), principal }
     }
 
-    /// Runs `handler`, the future of a request. Any [`HeavyWork`] job that the handler starts counts against the
-    /// concurrency limits of this connection and its principal.
+    /// Runs `handler`, the future of a request. Any [`HeavyWork`] job that the handler starts
+    /// counts against the concurrency limits of this connection and its principal.
     pub(crate) async fn scope<F: Future>(self, handler: F) -> F::Output {
         CONNECTION.scope(self, handler).await
     }
 }
 
-/// Wraps `work`, a future that a request handler is about to spawn. The future's [`HeavyWork`] jobs then still count
-/// against the limits of the request's connection and principal.
+/// Wraps `work`, a future that a request handler is about to spawn. The future's [`HeavyWork`] jobs
+/// then still count against the limits of the request's connection and principal.
 pub fn for_same_connection<F: Future>(work: F) -> impl Future<Output = F::Output> {
     let connection = CONNECTION.try_with(Connection::clone).ok();
     async move {
@@ -101,16 +104,17 @@ pub fn for_same_connection<F: Future>(work: F) -> impl Future<Output = F::Output
     }
 }
 
-/// The permits that a request holds during heavy work. They limit the concurrent work of its connection and of its
-/// principal.
+/// The permits that a request holds during heavy work. They limit the concurrent work of its
+/// connection and of its principal.
 #[derive(Debug)]
 struct WorkPermits {
     _connection: Option<OwnedSemaphorePermit>,
     _principal: Option<OwnedSemaphorePermit>,
 }
 
-/// Waits until the current request's connection and principal may start another CPU-intensive job, and returns their
-/// semaphore permits. Returns `None` if the current task is not handling a request.
+/// Waits until the current request's connection and principal may start another CPU-intensive job,
+/// and returns their semaphore permits. Returns `None` if the current task is not handling a
+/// request.
 async fn acquire_permits() -> Option<WorkPermits> {
     let connection = CONNECTION.try_with(Connection::clone).ok()?;
     // Acquiring cannot fail, because the semaphores are never closed.
@@ -122,8 +126,9 @@ async fn acquire_permits() -> Option<WorkPermits> {
     Some(WorkPermits { _connection: connection_permit, _principal: principal_permit })
 }
 
-/// Parses a request body. Large bodies are parsed on blocking threads, a few at a time. `memory_guard`
-/// reserves the body's memory. It is dropped only when parsing ends, even if the client disconnects earlier.
+/// Parses a request body. Large bodies are parsed on blocking threads, a few at a time.
+/// `memory_guard` reserves the body's memory. It is dropped only when parsing ends, even if the
+/// client disconnects earlier.
 pub(crate) async fn parse<B, T>(
     body: B,
     memory_guard: impl Send + 'static,

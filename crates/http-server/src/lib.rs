@@ -1,8 +1,8 @@
 //! The HTTP server of a daemon, hardened against untrusted clients.
 //!
-//! hyper implements HTTP/1.1 and HTTP/2. This crate adds connection limits and eviction, timeouts, and memory
-//! limits for requests and responses. A peer that exceeds a limit is disconnected or gets an error; other
-//! clients are not affected.
+//! hyper implements HTTP/1.1 and HTTP/2. This crate adds connection limits and eviction, timeouts,
+//! and memory limits for requests and responses. A peer that exceeds a limit is disconnected or
+//! gets an error; other clients are not affected.
 //!
 //! | Module | Contents |
 //! |---|---|

@@ -23,15 +23,16 @@ pub enum LogToggleError {
     Duration { duration: String, cause: DurationError },
 }
 
-/// Parses `level=1&duration=15mins` into a log level and its duration. Returns `None` if both are missing,
-/// which requests the current level.
+/// Parses `level=1&duration=15mins` into a log level and its duration. Returns `None` if both are
+/// missing, which requests the current level.
 ///
 /// # Errors
 /// The query is invalid.
 pub fn parse_log_toggle(query: Option<&str>) -> Result<Option<(u32, Duration)>, LogToggleError> {
     let (level, duration) = match (query_value(query, "level"), query_value(query, "duration")) {
         (None, None) => return Ok(None),
-        // Refuse JSONP. With `--jsonp`, any web page may send JSONP requests, and could otherwise change the log level.
+        // Refuse JSONP. With `--jsonp`, any web page may send JSONP requests, and could otherwise
+        // change the log level.
         _ if query_value(query, "jsonp").is_some() => return Err(LogToggleError::Jsonp),
         (Some(level), Some(duration)) => (level, duration),
         (Some(_), None) => return Err(LogToggleError::MissingDuration),

@@ -15,7 +15,8 @@ static NEXT_ID: AtomicU64 = AtomicU64::new(1);
 
 /// Returns the span of a request. Omits the query and the authority, which may hold secrets.
 pub(crate) fn request_span<B>(request: &Request<B>, peer: Option<SocketAddr>) -> Span {
-    // The filter `warn` would disable a span of the level `info`, and warnings would lose its fields.
+    // The filter `warn` would disable a span of the level `info`, and warnings would lose its
+    // fields.
     tracing::error_span!(
         parent: None,
         "request",

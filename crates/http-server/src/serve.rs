@@ -53,8 +53,9 @@ use crate::memory::unread_responses::{
 use crate::request_span::request_span;
 use crate::{heavy_work, single_user};
 
-/// Total size of the two buffers that tonic keeps for each open stream of the reflection and health services. The
-/// buffers count against the connection's memory, because a caller needs no permission to open such streams.
+/// Total size of the two buffers that tonic keeps for each open stream of the reflection and health
+/// services. The buffers count against the connection's memory, because a caller needs no
+/// permission to open such streams.
 const TONIC_BUFFER_BYTES: usize = 2 * 8 * 1024;
 
 /// Response to a peer that is refused at the connection limit.
@@ -64,9 +65,10 @@ const AT_LIMIT_RESPONSE: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nConnectio
 
 /// Serves connections until the future is dropped, which closes all connections.
 ///
-/// With an `acceptor`, connections use TLS, and the client's [`CertificateIdentity`] is added to each request's
-/// extensions. The extensions also hold the connection's addresses, as [`SocketAddresses`]. Requests that `pages`
-/// refuses do not reach the router, nor do non-gRPC requests to the path of a gRPC method.
+/// With an `acceptor`, connections use TLS, and the client's [`CertificateIdentity`] is added to
+/// each request's extensions. The extensions also hold the connection's addresses, as
+/// [`SocketAddresses`]. Requests that `pages` refuses do not reach the router, nor do non-gRPC
+/// requests to the path of a gRPC method.
 pub async fn serve(
     listener: TcpListener,
     router: Router,
@@ -91,13 +93,14 @@ pub async fn serve(
             // The peer disconnected before it was accepted.
             Err(error) if is_peer_error(&error) => continue,
             Err(error) => {
-                // The process has probably run out of file descriptors. Close a connection to free a descriptor; new
-                // connections wait in the listen backlog meanwhile. Then sleep to avoid a busy loop, because the kernel
-                // does not signal when a descriptor is free.
+                // The process has probably run out of file descriptors. Close a connection to free
+                // a descriptor; new connections wait in the listen backlog meanwhile. Then sleep to
+                // avoid a busy loop, because the kernel does not signal when a descriptor is free.
                 //
-                // Close a connection only if `accept` fails twice in a row. On Linux, `accept` fails as soon as the
-                // last descriptor is taken, even if no client is waiting. The connection that just took that descriptor
-                // still looks idle, so it could be closed before its request is read.
+                // Close a connection only if `accept` fails twice in a row. On Linux, `accept`
+                // fails as soon as the last descriptor is taken, even if no client is waiting. The
+                // connection that just took that descriptor still looks idle, so it could be closed
+                // before its request is read.
                 if std::mem::replace(&mut has_failed, true) {
                     limiter.evict();
                 }
@@ -108,8 +111,8 @@ pub async fn serve(
         };
         has_failed = false;
         let Some(permit) = limiter.admit() else {
-            // Tell the peer that the connection limit is reached (503). This is best effort: the response is dropped if
-            // the socket cannot take it without waiting.
+            // Tell the peer that the connection limit is reached (503). This is best effort: the
+            // response is dropped if the socket cannot take it without waiting.
             let _ = stream.try_write(AT_LIMIT_RESPONSE);
             continue;
         };
@@ -181,10 +184,11 @@ pub async fn serve(
                 let request_memory = connection_service.gauge();
                 request_memory.set(request_bytes(&request));
                 let request = unread_data.track(request);
-                // Allocate the handler's large future only at the first poll. A request that is still queued then holds
-                // only this small outer future.
+                // Allocate the handler's large future only at the first poll. A request that is
+                // still queued then holds only this small outer future.
                 async move {
-                    // The request is freed when the handler returns, even if the response is a long-lived stream.
+                    // The request is freed when the handler returns, even if the response is a
+                    // long-lived stream.
                     let _request_memory = request_memory;
                     let peer = connection_service.addresses.map(|addresses| addresses.peer);
                     let span = request_span(&request, peer);
@@ -239,7 +243,8 @@ pub async fn serve(
     }
 }
 
-/// Performs the TLS handshake, if configured. Returns the stream and the identity in the client certificate.
+/// Performs the TLS handshake, if configured. Returns the stream and the identity in the client
+/// certificate.
 async fn negotiate_tls(
     acceptor: Option<Acceptor>,
     stream: TcpStream,
@@ -261,8 +266,8 @@ fn is_peer_error(error: &io::Error) -> bool {
     )
 }
 
-/// Sets `TCP_NODELAY`, because events are small and latency-sensitive, and makes the kernel drop unresponsive
-/// peers.
+/// Sets `TCP_NODELAY`, because events are small and latency-sensitive, and makes the kernel drop
+/// unresponsive peers.
 ///
 /// # Errors
 /// The kernel refuses an option.
@@ -270,8 +275,9 @@ pub fn set_tcp_options(stream: &TcpStream, peer_timeout: Duration) -> io::Result
     stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);
     socket.set_tcp_user_timeout(Some(peer_timeout))?;
-    // The kernel checks `TCP_USER_TIMEOUT` on an idle connection only when a keepalive probe is due. Use a short probe
-    // interval, so that a dead peer is dropped soon after the timeout. The kernel's minimum is one second.
+    // The kernel checks `TCP_USER_TIMEOUT` on an idle connection only when a keepalive probe is
+    // due. Use a short probe interval, so that a dead peer is dropped soon after the timeout. The
+    // kernel's minimum is one second.
     let interval = (peer_timeout / 3).max(Duration::from_secs(1));
     let probes =
         TcpKeepalive::new().with_time(peer_timeout).with_interval(interval).with_retries(3);
@@ -283,8 +289,8 @@ fn builder(peer_timeout: Duration, requests: RequestQueue) -> Builder<RequestQue
     builder
         .http1()
         .timer(TokioTimer::new())
-        // Disable hyper's header timeout. The module `connection` implements that timeout instead, and explains
-        // why.
+        // Disable hyper's header timeout. The module `connection` implements that timeout instead,
+        // and explains why.
         .header_read_timeout(None)
         .max_buf_size(HTTP1_BUFFER)
         .max_headers(HEADERS_MAX);
@@ -326,8 +332,8 @@ struct ConnectionService {
 /// Resources that a request holds until its response is sent or aborted.
 struct RequestGuard {
     _busy: BusyGuard,
-    /// Counts the HTTP/2 stream's own overhead against the connection's memory. Otherwise a peer could exhaust memory
-    /// by opening many streams and reading no response.
+    /// Counts the HTTP/2 stream's own overhead against the connection's memory. Otherwise a peer
+    /// could exhaust memory by opening many streams and reading no response.
     _stream: MemoryGuard,
 }
 
@@ -355,7 +361,8 @@ impl ConnectionService {
     ) -> Result<Response<ResponseBody>, Infallible> {
         let _handler_memory = self.memory.count(HANDLER_BYTES);
         let grpc = is_grpc_path(request.uri().path()) && is_grpc(request.headers());
-        // Keep this gauge until the handler returns, because the handler holds the message longer than the body.
+        // Keep this gauge until the handler returns, because the handler holds the message longer
+        // than the body.
         let small_message = grpc.then(|| Arc::new(self.gauge()));
         request.extensions_mut().insert(self.permit.principal());
         request.extensions_mut().insert(self.priority);
@@ -437,8 +444,8 @@ impl HttpBody for ResponseBody {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<UnsentChunk>, axum::Error>>> {
         let frame = Pin::new(&mut self.body).poll_frame(context);
-        // Count a chunk's bytes only if the chunk has memory of its own, as a gRPC message always does. Other
-        // chunks may be shared between responses.
+        // Count a chunk's bytes only if the chunk has memory of its own, as a gRPC message always
+        // does. Other chunks may be shared between responses.
         let is_owned = |bytes: &Bytes| self.is_grpc || bytes.is_unique();
         frame.map_ok(|mut frame| {
             if let Some(trailers) = frame.trailers_mut() {

@@ -8,7 +8,8 @@ use mezzo_access::{SocketAddresses, SocketOwner, TrustedUsers, discard, is_grpc}
 
 const REFUSAL: &str = "this cluster serves only the user who started it; start your own with `mezzo dev --port 0 --agent-port 0`";
 
-/// Returns `router` if a trusted user owns the client's socket, and otherwise a router that refuses every request.
+/// Returns `router` if a trusted user owns the client's socket, and otherwise a router that refuses
+/// every request.
 pub(crate) async fn restrict(router: Router, addresses: Option<SocketAddresses>) -> Router {
     if let Some(addresses) = addresses
         && let Ok(SocketOwner::User(user)) = addresses.client_owner().await

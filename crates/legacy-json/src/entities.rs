@@ -28,7 +28,8 @@ pub fn executor(out: &mut Vec<u8>, info: &v1::ExecutorInfo, agent: &v1::AgentId)
         object.text("framework_id", info.framework_id.as_ref().map_or("", |id| &id.value));
         object.field("command", |out| command(out, &info.command.clone().unwrap_or_default()));
         object.field("resources", |out| proto_resources(out, &info.resources));
-        // The role is taken from the resources. Command executors have no resources, so they get no `role` field.
+        // The role is taken from the resources. Command executors have no resources, so they get no
+        // `role` field.
         if !info.resources.is_empty() {
             object.text("role", allocation_role(&info.resources));
         }
@@ -91,8 +92,8 @@ pub fn capabilities(object: &mut Object<'_>, info: &v1::FrameworkInfo) {
     });
 }
 
-/// Removes the capability `AGENT_CONDITIONS` from a framework that the APIs show. Mezzo's schedulers have it on almost
-/// every cluster, and the tools for Mesos cannot decode it.
+/// Removes the capability `AGENT_CONDITIONS` from a framework that the APIs show. Mezzo's
+/// schedulers have it on almost every cluster, and the tools for Mesos cannot decode it.
 pub fn hide_agent_conditions(info: &mut v1::FrameworkInfo) {
     info.capabilities.retain(|capability| capability.r#type() != Capability::AgentConditions);
 }

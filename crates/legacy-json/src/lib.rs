@@ -1,5 +1,5 @@
-//! The JSON format of Mesos' legacy endpoints, such as `/state`: flat resources, `slave_id`, numbers as
-//! doubles. Field names, types and order follow Mesos 1.11: `src/common/http.cpp`,
+//! The JSON format of Mesos' legacy endpoints, such as `/state`: flat resources, `slave_id`,
+//! numbers as doubles. Field names, types and order follow Mesos 1.11: `src/common/http.cpp`,
 //! `src/master/readonly_handler.cpp` and `src/slave/http.cpp`.
 //!
 //! All output is appended to a buffer; there is no I/O.

@@ -96,7 +96,8 @@ pub fn text(out: &mut Vec<u8>, value: &str) {
     debug_assert!(written.is_ok(), "writing to a Vec cannot fail");
 }
 
-/// Writes a double. `1` becomes `1.0`, as in Mesos, because tools may distinguish integers from doubles.
+/// Writes a double. `1` becomes `1.0`, as in Mesos, because tools may distinguish integers from
+/// doubles.
 pub fn number(out: &mut Vec<u8>, value: f64) {
     // JSON cannot represent infinity. Resources and times are always finite.
     let written = serde_json::to_writer(out, &if value.is_finite() { value } else { 0.0 });

@@ -61,7 +61,8 @@ pub fn quantities(out: &mut Vec<u8>, quantities: &Quantities) {
     });
 }
 
-/// Writes quantities, with zeros for missing standard resources: `{"cpus":1.0,"disk":0.0,"gpus":0.0,"mem":0.0}`.
+/// Writes quantities, with zeros for missing standard resources:
+/// `{"cpus":1.0,"disk":0.0,"gpus":0.0,"mem":0.0}`.
 pub fn amounts(out: &mut Vec<u8>, quantities: &Quantities) {
     let mut all: BTreeMap<&str, f64> = STANDARD_RESOURCES.iter().map(|name| (*name, 0.0)).collect();
     all.extend(quantities.iter().map(|(name, amount)| (name.as_str(), amount.to_f64())));
@@ -103,8 +104,8 @@ pub fn attributes(out: &mut Vec<u8>, messages: &[v1::Attribute]) {
     });
 }
 
-/// Converts resources to Mesos' endpoint format: `reservations`, plus the older `role` and `reservation` fields
-/// where they can express the reservation. Clients may read either form.
+/// Converts resources to Mesos' endpoint format: `reservations`, plus the older `role` and
+/// `reservation` fields where they can express the reservation. Clients may read either form.
 pub fn to_endpoint_format(resources: &Resources) -> Vec<v1::Resource> {
     resources.iter().map(endpoint_resource).collect()
 }

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-/// The amount, such as bytes or open files, that each holder has taken. A holder is forgotten when it has released
-/// everything. The default budget has no limit, and only counts.
+/// The amount, such as bytes or open files, that each holder has taken. A holder is forgotten when
+/// it has released everything. The default budget has no limit, and only counts.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Budget<K> {
     /// Maximum amount of a single holder.
@@ -27,11 +27,12 @@ impl<K: Ord + Clone> Budget<K> {
 
     /// Creates a budget of `max` for all holders together, and `max_per_holder` for each.
     ///
-    /// Once `max` is used up, a holder gets more only while it stays within an equal share: `max` divided by the
-    /// number of holders. The largest holders are therefore refused first, and a new holder still gets its share.
+    /// Once `max` is used up, a holder gets more only while it stays within an equal share: `max`
+    /// divided by the number of holders. The largest holders are therefore refused first, and a new
+    /// holder still gets its share.
     ///
-    /// The total can thus exceed `max`. If a hundred holders arrive one after another and each takes all it can get,
-    /// they use about four times as much.
+    /// The total can thus exceed `max`. If a hundred holders arrive one after another and each
+    /// takes all it can get, they use about four times as much.
     pub fn shared(max: usize, max_per_holder: usize) -> Self {
         Budget { max, max_per_holder, total: 0, by_holder: BTreeMap::new() }
     }

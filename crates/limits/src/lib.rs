@@ -1,5 +1,5 @@
-//! Limits without I/O: [`Budget`] for amounts, [`fits_share`] for a role's part of an amount, and [`TokenBucket`] for
-//! rates. `mezzo-permits` limits concurrent work.
+//! Limits without I/O: [`Budget`] for amounts, [`fits_share`] for a role's part of an amount, and
+//! [`TokenBucket`] for rates. `mezzo-permits` limits concurrent work.
 
 mod budget;
 mod share;

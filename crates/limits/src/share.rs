@@ -5,8 +5,9 @@ const HELD_PER_FREE: usize = 3;
 
 /// Returns whether a role that holds `held` may take `amount` more of a limit that has `free` left.
 ///
-/// A role may use three quarters of what the other roles leave. So a part always stays free for the next role, and
-/// the total does not grow with the number of roles. Count by top-level role, because a team can invent sub-roles.
+/// A role may use three quarters of what the other roles leave. So a part always stays free for the
+/// next role, and the total does not grow with the number of roles. Count by top-level role,
+/// because a team can invent sub-roles.
 pub fn fits_share(held: usize, amount: usize, free: usize) -> bool {
     held.saturating_add(amount) <= free.saturating_sub(amount).saturating_mul(HELD_PER_FREE)
 }

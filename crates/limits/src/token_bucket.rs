@@ -2,7 +2,8 @@
 
 use std::num::NonZeroU64;
 
-/// The settings of a [`TokenBucket`]. They are separate from the bucket, because all tenants have the same settings.
+/// The settings of a [`TokenBucket`]. They are separate from the bucket, because all tenants have
+/// the same settings.
 #[derive(Debug, Clone, Copy)]
 pub struct Rate {
     /// Number of tokens that are added per second.
@@ -11,7 +12,8 @@ pub struct Rate {
     pub burst: u64,
 }
 
-/// The state of one tenant's rate limit. The default bucket is full. Times are monotonic nanoseconds.
+/// The state of one tenant's rate limit. The default bucket is full. Times are monotonic
+/// nanoseconds.
 #[derive(Debug, Default)]
 pub struct TokenBucket {
     full_at_ns: u64,

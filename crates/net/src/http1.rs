@@ -18,7 +18,8 @@ pub trait RequestBody: Body<Data: Send, Error: Into<BoxError>> + Send + 'static 
 
 impl<B: Body<Data: Send, Error: Into<BoxError>> + Send + 'static> RequestBody for B {}
 
-/// Starts HTTP/1.1 on `stream`. The connection lasts until the sender and all responses are dropped.
+/// Starts HTTP/1.1 on `stream`. The connection lasts until the sender and all responses are
+/// dropped.
 ///
 /// # Errors
 /// hyper cannot set up the connection.

@@ -1,5 +1,6 @@
-//! Outgoing TCP connections: [`start_http1`] turns a stream into an HTTP/1.1 client, and [`probe_connects`] finds out
-//! whether a machine is running. `mezzo-access` adds TLS and credentials.
+//! Outgoing TCP connections: [`start_http1`] turns a stream into an HTTP/1.1 client, and
+//! [`probe_connects`] finds out whether a machine is running. `mezzo-access` adds TLS and
+//! credentials.
 
 mod http1;
 mod probe;

@@ -1,7 +1,7 @@
 //! Finds out whether a machine is running, by asking its kernel for a TCP connection.
 //!
-//! Silence cannot tell a dead machine from a busy or restarting process. A connect can, because the kernel accepts for a
-//! stopped process and refuses for a process that has exited.
+//! Silence cannot tell a dead machine from a busy or restarting process. A connect can, because the
+//! kernel accepts for a stopped process and refuses for a process that has exited.
 
 use std::io::{self, ErrorKind};
 use std::time::Duration;
@@ -9,7 +9,8 @@ use std::time::Duration;
 use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-/// Number of connects in a probe. TCP repeats a lost SYN only after a second, so a single connect would not do.
+/// Number of connects in a probe. TCP repeats a lost SYN only after a second, so a single connect
+/// would not do.
 pub const PROBE_CONNECTS: u32 = 3;
 /// Time between two connects, so that one burst of packet loss does not hit them all.
 const CONNECT_SPACING: Duration = Duration::from_millis(250);
@@ -21,11 +22,13 @@ pub const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct ProbeConnect<T> {
     /// The connection or its error. Silence is [`ErrorKind::TimedOut`].
     pub result: io::Result<T>,
-    /// Longest delay of the connect's timers. A process that was not running may have missed the answer.
+    /// Longest delay of the connect's timers. A process that was not running may have missed the
+    /// answer.
     pub lateness: Duration,
 }
 
-/// Starts a probe, and yields its connects as they end. Dropping the stream cancels the remaining connects.
+/// Starts a probe, and yields its connects as they end. Dropping the stream cancels the remaining
+/// connects.
 pub fn probe_connects<T, F: Future<Output = io::Result<T>>>(
     connect: impl Fn() -> F,
 ) -> FuturesUnordered<impl Future<Output = ProbeConnect<T>>> {

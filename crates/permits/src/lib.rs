@@ -10,7 +10,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 pub use nested::{NestedPermit, NestedPermits};
 
-/// One semaphore per holder, such as a principal or a framework, each with the same number of permits.
+/// One semaphore per holder, such as a principal or a framework, each with the same number of
+/// permits.
 #[derive(Debug)]
 pub struct Permits<K> {
     per_holder: usize,
@@ -23,8 +24,8 @@ impl<K: Ord> Permits<K> {
         Self { per_holder, by_holder: Mutex::default() }
     }
 
-    /// Waits for `count` of the holder's permits, in the order of the calls. Takes all permits if `count` is
-    /// larger. Cancel-safe.
+    /// Waits for `count` of the holder's permits, in the order of the calls. Takes all permits if
+    /// `count` is larger. Cancel-safe.
     pub async fn acquire(&self, holder: K, count: usize) -> OwnedSemaphorePermit {
         let count = count.min(self.per_holder).try_into().unwrap_or(u32::MAX);
         let permit = self.semaphore(holder).acquire_many_owned(count).await;

@@ -1,4 +1,5 @@
-//! Isolators and hooks: the calls that an agent makes to its plugins during the life of a container.
+//! Isolators and hooks: the calls that an agent makes to its plugins during the life of a
+//! container.
 //!
 //! | Module | Contents |
 //! |---|---|
@@ -46,8 +47,8 @@ use crate::health::shortened;
 ///                       recover ─▶
 /// ```
 ///
-/// The methods ignore a container that neither `prepare` nor `recover` has added. `isolate`, `update`, `cleanup` and
-/// `recover` block briefly on the file system.
+/// The methods ignore a container that neither `prepare` nor `recover` has added. `isolate`,
+/// `update`, `cleanup` and `recover` block briefly on the file system.
 #[derive(Debug, Default)]
 pub struct AgentPlugins {
     plugins: Vec<Plugin>,
@@ -68,8 +69,8 @@ impl AgentPlugins {
         self.plugins.is_empty()
     }
 
-    /// Loads the records of the `existing` containers, and deletes all other records. An element of `existing` stands
-    /// in for a missing record. Makes no calls.
+    /// Loads the records of the `existing` containers, and deletes all other records. An element of
+    /// `existing` stands in for a missing record. Makes no calls.
     pub fn recover(&self, existing: Vec<Container>) {
         let mut stored = self.store.load_records();
         for container in existing {
@@ -88,7 +89,8 @@ impl AgentPlugins {
         futures::future::join_all(sessions).await;
     }
 
-    /// Adds a container and calls `Prepare`. The caller must call [`cleanup`](Self::cleanup), even after an error.
+    /// Adds a container and calls `Prepare`. The caller must call [`cleanup`](Self::cleanup), even
+    /// after an error.
     ///
     /// # Errors
     /// A plugin failed or rejected the container, or two plugins set the same key.
@@ -97,7 +99,8 @@ impl AgentPlugins {
         let mut hooks = Hooks { labels: self.labels(&container.parent_id), ..Hooks::default() };
         let mut owners = BTreeMap::new();
         for plugin in self.selected(&container) {
-            // The master offers a task's resources again before the plugin has taken them back in `Cleanup`.
+            // The master offers a task's resources again before the plugin has taken them back in
+            // `Cleanup`.
             if plugin.provides_for(&container) {
                 self.table.wait_for_cleanups(plugin.flag.timeout).await;
             }
@@ -174,8 +177,8 @@ impl AgentPlugins {
         Ok(())
     }
 
-    /// Records new resources and calls `Update`. All plugins get the call even if one fails, so a second update with
-    /// the previous resources undoes the change.
+    /// Records new resources and calls `Update`. All plugins get the call even if one fails, so a
+    /// second update with the previous resources undoes the change.
     ///
     /// # Errors
     /// A plugin failed, or could not learn of the new resources.
@@ -213,8 +216,8 @@ impl AgentPlugins {
         self.table.with(id, |record| record.isolation.devices.clone()).unwrap_or_default()
     }
 
-    /// Records that the container's command has ended or will never start. If the container has resources of a plugin,
-    /// new containers with such resources now wait for its `Cleanup`.
+    /// Records that the container's command has ended or will never start. If the container has
+    /// resources of a plugin, new containers with such resources now wait for its `Cleanup`.
     pub fn mark_ended(&self, id: &str) {
         let has_resources = self.table.with(id, |Record { container, .. }| {
             container.pid = 0;
@@ -225,11 +228,12 @@ impl AgentPlugins {
         }
     }
 
-    /// Removes a container, and calls `Cleanup` in reverse order. Never fails: the `Synchronize` after a failed call
-    /// no longer lists the container.
+    /// Removes a container, and calls `Cleanup` in reverse order. Never fails: the `Synchronize`
+    /// after a failed call no longer lists the container.
     pub async fn cleanup(&self, id: &str) {
         let Some(Record { container, .. }) = self.table.remove(id) else { return };
-        // An executor may have had other resources before, and those of a container without a record are unknown.
+        // An executor may have had other resources before, and those of a container without a
+        // record are unknown.
         let concerns_all = matches!(container.kind(), Kind::Executor | Kind::Unspecified);
         for plugin in self.plugins.iter().rev() {
             if concerns_all || plugin.applies_to(&container) {

@@ -20,8 +20,8 @@ pub(crate) const NAME: &str = "acls";
 /// Initial and maximum delay between attempts to reach the plugin. The delay doubles each time.
 const PAUSES: Pauses = Pauses { first: Duration::from_millis(50), longest: Duration::from_secs(5) };
 
-/// Returns the ACLs that `--acls` specifies; without the flag, everything is allowed. An authorizer plugin is
-/// watched until all clones of the result are dropped. Requires a tokio runtime.
+/// Returns the ACLs that `--acls` specifies; without the flag, everything is allowed. An authorizer
+/// plugin is watched until all clones of the result are dropped. Requires a tokio runtime.
 pub fn current_acls(flag: Option<&AclsFlag>) -> CurrentAcls {
     monitored_acls(flag, &Monitor::default())
 }
@@ -47,13 +47,14 @@ async fn follow(socket: PathBuf, sender: watch::Sender<Arc<Acls>>, health: Arc<H
     let mut is_first = true;
     loop {
         let started_at = Instant::now();
-        // Cancelling `listen` loses nothing: it is cancelled only when all receivers of the ACLs have been dropped.
+        // Cancelling `listen` loses nothing: it is cancelled only when all receivers of the ACLs
+        // have been dropped.
         let result = tokio::select! {
             result = listen(&channel, &sender, &health, &mut is_first) => result,
             () = sender.closed() => return,
         };
-        // Reset the backoff only if the connection lasted for a while. A plugin that keeps disconnecting thus counts as
-        // one outage, with growing delays and a single warning.
+        // Reset the backoff only if the connection lasted for a while. A plugin that keeps
+        // disconnecting thus counts as one outage, with growing delays and a single warning.
         if started_at.elapsed() > PAUSES.longest {
             backoff.reset();
             is_unreachable = false;
@@ -75,8 +76,8 @@ async fn follow(socket: PathBuf, sender: watch::Sender<Arc<Acls>>, health: Arc<H
     }
 }
 
-/// Watches the authorizer plugin, and publishes each valid set of ACLs that the plugin sends through `sender`. Returns
-/// when the plugin's stream ends.
+/// Watches the authorizer plugin, and publishes each valid set of ACLs that the plugin sends
+/// through `sender`. Returns when the plugin's stream ends.
 async fn listen(
     channel: &Channel,
     sender: &watch::Sender<Arc<Acls>>,

@@ -54,8 +54,8 @@ pub enum Verdict {
     Skipped(&'static str),
 }
 
-/// Makes each call of each service on `socket` twice, and validates the responses as a daemon would. The result is
-/// empty if the socket has no plugin service.
+/// Makes each call of each service on `socket` twice, and validates the responses as a daemon
+/// would. The result is empty if the socket has no plugin service.
 ///
 /// # Errors
 /// The socket is not reachable.

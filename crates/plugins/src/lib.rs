@@ -7,7 +7,8 @@
 //! - [`Monitor`]: the state and metrics of a daemon's plugins.
 //! - [`check()`]: tests a plugin without a daemon.
 //!
-//! A socket is protected by the permissions of its directory. The plugin must run as root or as the daemon's user.
+//! A socket is protected by the permissions of its directory. The plugin must run as root or as the
+//! daemon's user.
 
 mod agent;
 mod authorizer;

@@ -13,7 +13,8 @@ use tonic::{Request, Response, Status};
 
 use crate::health::Health;
 
-/// Collects the state of a daemon's plugins, and serves it as `mezzo.v1.Plugins`. Clones share the list.
+/// Collects the state of a daemon's plugins, and serves it as `mezzo.v1.Plugins`. Clones share the
+/// list.
 #[derive(Clone, Debug, Default)]
 pub struct Monitor(Arc<Mutex<Vec<Arc<Health>>>>);
 

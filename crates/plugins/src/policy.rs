@@ -21,7 +21,8 @@ const NAME: &str = "allocation-policy";
 const USAGE_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum time between two applied policies.
 const POLICY_INTERVAL: Duration = Duration::from_millis(100);
-/// Maximum number of policies that are read per interval. Flow control slows down a plugin that sends more.
+/// Maximum number of policies that are read per interval. Flow control slows down a plugin that
+/// sends more.
 const POLICIES_MAX: usize = 256;
 
 /// The allocator that a [`PolicyPlugin`] steers.
@@ -51,7 +52,8 @@ impl PolicyPlugin {
         PolicyPlugin { socket: socket.to_owned(), health: monitor.add(NAME, socket) }
     }
 
-    /// Sends the usage of `target` to the plugin and applies the plugin's policies, until the future is dropped.
+    /// Sends the usage of `target` to the plugin and applies the plugin's policies, until the
+    /// future is dropped.
     pub async fn steer(self, target: impl PolicyTarget) {
         let mut retry = RetryTimer::new();
         loop {
@@ -108,7 +110,8 @@ impl PolicyPlugin {
     }
 }
 
-/// Computes the usage only when the stream has room for it, so that a plugin that does not read costs nothing.
+/// Computes the usage only when the stream has room for it, so that a plugin that does not read
+/// costs nothing.
 async fn send_usage(
     sender: mpsc::Sender<Usage>,
     target: &impl PolicyTarget,

@@ -88,8 +88,8 @@ impl Resolver {
     }
 }
 
-/// Checks a name or key that a framework chose, because a plugin may build a path or URL from it. A leading `/` is
-/// allowed, because users of Mesos name their secrets `/path/name`.
+/// Checks a name or key that a framework chose, because a plugin may build a path or URL from it. A
+/// leading `/` is allowed, because users of Mesos name their secrets `/path/name`.
 fn validate(field: &'static str, value: &str) -> Result<(), ResolveError> {
     let is_valid = (1..=NAME_BYTES_MAX).contains(&value.len())
         && !value.contains(char::is_control)

@@ -24,8 +24,8 @@ use crate::health::shortened;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Keepalive interval and timeout. A hung plugin is detected within twice this time.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
-/// Initial and maximum delay of [`RetryTimer`]. The maximum is well below the default timeout of a call, so that a waiting
-/// launch finds a plugin that has restarted.
+/// Initial and maximum delay of [`RetryTimer`]. The maximum is well below the default timeout of a
+/// call, so that a waiting launch finds a plugin that has restarted.
 const PAUSES: Pauses =
     Pauses { first: Duration::from_millis(10), longest: Duration::from_millis(500) };
 
@@ -62,13 +62,15 @@ async fn connect(socket: &Path) -> io::Result<UnixStream> {
 
 /// A single HTTP/2 connection, which closes when its last clone and its last call are dropped.
 ///
-/// A [`Channel`] would hide a plugin's restart by reconnecting. This connection also sends no pings, because gRPC servers
-/// in Python, Go and Java disconnect a client that pings an idle stream.
+/// A [`Channel`] would hide a plugin's restart by reconnecting. This connection also sends no
+/// pings, because gRPC servers in Python, Go and Java disconnect a client that pings an idle
+/// stream.
 #[derive(Clone, Debug)]
 pub(crate) struct Connection(SendRequest<Body>);
 
 impl Connection {
-    /// Connects without waiting for the plugin to respond. The returned task ends when the connection closes.
+    /// Connects without waiting for the plugin to respond. The returned task ends when the
+    /// connection closes.
     pub(crate) async fn open(socket: &Path) -> io::Result<(Self, JoinHandle<()>)> {
         let stream = TokioIo::new(connect(socket).await?);
         let (sender, driver) =
@@ -92,7 +94,8 @@ impl tower::Service<http::Request<Body>> for Connection {
     }
 }
 
-/// Delays between attempts to reach a plugin. The delay doubles, unless the last attempt lasted for a while.
+/// Delays between attempts to reach a plugin. The delay doubles, unless the last attempt lasted for
+/// a while.
 pub(crate) struct RetryTimer {
     backoff: Backoff,
     attempt_started: Instant,

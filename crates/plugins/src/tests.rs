@@ -128,8 +128,9 @@ async fn rejects_plugin_of_another_user() {
     let directory = TempDir::new().expect("a directory");
     let path = directory.path().join("other");
     let listener = UnixListener::bind(&path).expect("listens");
-    // Make the socket appear to belong to user 65534 by calling `listen` on it as that user. `SO_PEERCRED` reports the
-    // process that last called `listen`, even after that process has exited.
+    // Make the socket appear to belong to user 65534 by calling `listen` on it as that user.
+    // `SO_PEERCRED` reports the process that last called `listen`, even after that process has
+    // exited.
     let input = OwnedFd::from(listener.try_clone().expect("a descriptor"));
     let status = Command::new("python3").args(["-Ic", LISTEN]).uid(65534).stdin(input).status();
     assert!(status.expect("python3 runs").success());

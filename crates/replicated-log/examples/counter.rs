@@ -1,9 +1,11 @@
-//! A replicated counter on three nodes, each with its own store and id. They share one process for brevity.
+//! A replicated counter on three nodes, each with its own store and id. They share one process for
+//! brevity.
 //!
 //! Run `cargo run -p mezzo-replicated-log --example counter`.
 //!
-//! The nodes start with empty stores, so they pass 0 as the `applied` argument of `Log::start_with`. A node that
-//! restarts with an existing store must pass the index of the last entry that it has applied.
+//! The nodes start with empty stores, so they pass 0 as the `applied` argument of
+//! `Log::start_with`. A node that restarts with an existing store must pass the index of the last
+//! entry that it has applied.
 
 use mezzo_replicated_log::{Config, Events, FAMILIES, Log, LogEvent, StateFamilies, grpc};
 use mezzo_store::{Batch, Layout, Store};

@@ -1,6 +1,6 @@
-//! Measures failover in a group of three: the time from the leader's death to the next leader's first commit.
-//! All nodes run in this process, each with its own runtime and sockets, so that a node can be stopped
-//! abruptly.
+//! Measures failover in a group of three: the time from the leader's death to the next leader's
+//! first commit. All nodes run in this process, each with its own runtime and sockets, so that a
+//! node can be stopped abruptly.
 //!
 //! `cargo run -p mezzo-replicated-log --example failover -- [DIRECTORY] [ROUNDS]`
 
@@ -99,8 +99,9 @@ fn round(root: &Path) -> Result<Duration, Failure> {
     while !nodes.values().all(knows_leader) {
         std::thread::sleep(Duration::from_millis(1));
     }
-    // Commit proposals for a while before stopping the leader. If a connection breaks right after it was opened, the
-    // transport waits before reconnecting, and that wait would inflate the measured failover time.
+    // Commit proposals for a while before stopping the leader. If a connection breaks right after
+    // it was opened, the transport waits before reconnecting, and that wait would inflate the
+    // measured failover time.
     let warm_up_start = Instant::now();
     while warm_up_start.elapsed() < WARM_UP {
         first_commit(&mut nodes)?;

@@ -1,6 +1,6 @@
-//! Compares the log's commit latency with the disk's, in the given directory (default: the temporary
-//! directory). Measures `write` + `fdatasync`, the store's synced writes, and commits with one and with many
-//! proposals in flight. Prints medians, 99th percentiles and rates.
+//! Compares the log's commit latency with the disk's, in the given directory (default: the
+//! temporary directory). Measures `write` + `fdatasync`, the store's synced writes, and commits
+//! with one and with many proposals in flight. Prints medians, 99th percentiles and rates.
 //!
 //! `cargo run -p mezzo-replicated-log --example latency -- [DIRECTORY]`
 

@@ -15,8 +15,8 @@ impl Clock {
         Self { tick: tick.max(Duration::from_micros(100)), last: Instant::now() }
     }
 
-    /// Returns the number of ticks since the last call, at most `limit`. Excess ticks are dropped, so that this node
-    /// does not mistake a stall of its own thread for unresponsive peers.
+    /// Returns the number of ticks since the last call, at most `limit`. Excess ticks are dropped,
+    /// so that this node does not mistake a stall of its own thread for unresponsive peers.
     pub fn take_ticks(&mut self, limit: usize) -> usize {
         let now = Instant::now();
         let elapsed_ticks =

@@ -16,8 +16,8 @@ pub const MAX_MEMBERS: usize = 7;
 /// Maximum size of the metadata ([`Config::metadata`]) that is accepted from another node.
 pub const MAX_METADATA_BYTES: usize = 1024;
 
-/// The permanent id of a raft group, created when the group is founded. Nodes compare it on every connection,
-/// so that logs of different clusters never mix.
+/// The permanent id of a raft group, created when the group is founded. Nodes compare it on every
+/// connection, so that logs of different clusters never mix.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupId(pub [u8; 16]);
 
@@ -43,15 +43,17 @@ impl fmt::Debug for GroupId {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FoundingTag(pub [u8; 32]);
 
-/// The column families in which the application (the code that uses the log) keeps its state. The log reads and
-/// replaces these families to send and install snapshots.
+/// The column families in which the application (the code that uses the log) keeps its state. The
+/// log reads and replaces these families to send and install snapshots.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StateFamilies {
-    /// The column families that make up the state. All nodes must list the same families in the same order. A
-    /// newer release may append families, but must leave them empty until all nodes have them.
+    /// The column families that make up the state. All nodes must list the same families in the
+    /// same order. A newer release may append families, but must leave them empty until all nodes
+    /// have them.
     pub families: Vec<&'static str>,
-    /// The column family and the key under which the application stores the index of its last applied entry. The column
-    /// family must be one of `families`. The value has 8 bytes, big-endian. A missing record means zero.
+    /// The column family and the key under which the application stores the index of its last
+    /// applied entry. The column family must be one of `families`. The value has 8 bytes,
+    /// big-endian. A missing record means zero.
     pub applied: (&'static str, &'static [u8]),
 }
 
@@ -61,50 +63,56 @@ pub enum Campaigns {
     /// Campaign automatically when the leader is lost.
     #[default]
     Automatic,
-    /// Start an election only when the application calls [`Log::campaign`](crate::Log::campaign). The node still starts
-    /// an election by itself if it is the only voter, or if the leader transfers the leadership to it.
+    /// Start an election only when the application calls [`Log::campaign`](crate::Log::campaign).
+    /// The node still starts an election by itself if it is the only voter, or if the leader
+    /// transfers the leadership to it.
     OnRequest,
 }
 
 /// Configuration of one node of a replicated log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
-    /// This node's permanent id in the group, at least 1. A node that loses its store must rejoin with a new id. Under
-    /// its old id it could vote twice in one term, because it has forgotten its votes.
+    /// This node's permanent id in the group, at least 1. A node that loses its store must rejoin
+    /// with a new id. Under its old id it could vote twice in one term, because it has forgotten
+    /// its votes.
     pub node_id: u64,
-    /// The ids of the initial members of a new group, including this node. The list must be identical on all initial
-    /// members, and empty on a node that joins an existing group. If the store already has a log, the members come from
-    /// that log instead of from this list.
+    /// The ids of the initial members of a new group, including this node. The list must be
+    /// identical on all initial members, and empty on a node that joins an existing group. If the
+    /// store already has a log, the members come from that log instead of from this list.
     pub founders: Vec<u64>,
-    /// Optional bootstrap data, such as the initial members' addresses in id order. It must be identical on all initial
-    /// members. Until the group has an id, initial members with different data reject each other, so that two new
-    /// groups with mixed-up addresses cannot merge. The data can be changed while the log is empty.
+    /// Optional bootstrap data, such as the initial members' addresses in id order. It must be
+    /// identical on all initial members. Until the group has an id, initial members with different
+    /// data reject each other, so that two new groups with mixed-up addresses cannot merge. The
+    /// data can be changed while the log is empty.
     pub bootstrap_data: Vec<u8>,
-    /// Log size above which applied entries are compacted; capped at 256 KiB in a single-node group. Unapplied
-    /// entries are always kept.
+    /// Log size above which applied entries are compacted; capped at 256 KiB in a single-node
+    /// group. Unapplied entries are always kept.
     pub retain_bytes: u64,
-    /// The column families in which the application keeps its state. Required for groups with more than one node.
+    /// The column families in which the application keeps its state. Required for groups with more
+    /// than one node.
     pub state: Option<StateFamilies>,
-    /// Maximum size of a received snapshot. It is held in memory while it is installed as one batch.
+    /// Maximum size of a received snapshot. It is held in memory while it is installed as one
+    /// batch.
     pub max_snapshot_bytes: u64,
-    /// Duration of a tick, the unit of `heartbeat_ticks` and `election_ticks`. The log's thread does not wake for every
-    /// tick, only when a heartbeat or a timeout is due. A single-node group has neither, so it uses no ticks.
+    /// Duration of a tick, the unit of `heartbeat_ticks` and `election_ticks`. The log's thread
+    /// does not wake for every tick, only when a heartbeat or a timeout is due. A single-node group
+    /// has neither, so it uses no ticks.
     pub tick: Duration,
     /// The leader's heartbeat interval.
     pub heartbeat_ticks: usize,
-    /// The election timeout. Followers campaign after one to two timeouts without a leader. A leader steps down
-    /// after one timeout without a majority.
+    /// The election timeout. Followers campaign after one to two timeouts without a leader. A
+    /// leader steps down after one timeout without a majority.
     pub election_ticks: usize,
-    /// Seed for the random election timeouts, combined with the node id. With the same seed and the same messages at
-    /// the same ticks, a node behaves identically.
+    /// Seed for the random election timeouts, combined with the node id. With the same seed and the
+    /// same messages at the same ticks, a node behaves identically.
     pub seed: u64,
     pub campaigns: Campaigns,
-    /// Metadata for the applications on other nodes, such as the version. It is sent on every connection and
-    /// read with [`Log::peer_metadata`](crate::Log::peer_metadata). Ignored if larger than
-    /// [`MAX_METADATA_BYTES`].
+    /// Metadata for the applications on other nodes, such as the version. It is sent on every
+    /// connection and read with [`Log::peer_metadata`](crate::Log::peer_metadata). Ignored if
+    /// larger than [`MAX_METADATA_BYTES`].
     pub metadata: Vec<u8>,
-    /// The `Authorization` header for calls to other nodes, whose servers may authenticate callers before
-    /// [`service`](crate::grpc::service) runs.
+    /// The `Authorization` header for calls to other nodes, whose servers may authenticate callers
+    /// before [`service`](crate::grpc::service) runs.
     pub authorization: Option<HeaderValue>,
     /// The id that a new raft group gets if this node is its first leader.
     pub group_if_founded: GroupId,
@@ -115,9 +123,10 @@ impl Config {
     ///
     /// `retain_bytes` is 16 MiB; a log of that size is replayed in under a second.
     ///
-    /// The timing defaults matter once the group has several nodes. Heartbeats are sent every 100 ms. The election
-    /// timeout is one to two seconds, so that a slow disk sync does not cause an election. If the connection to the
-    /// leader breaks, an election starts without waiting for that timeout (see the crate's README).
+    /// The timing defaults matter once the group has several nodes. Heartbeats are sent every
+    /// 100 ms. The election timeout is one to two seconds, so that a slow disk sync does not cause
+    /// an election. If the connection to the leader breaks, an election starts without waiting for
+    /// that timeout (see the crate's README).
     pub fn new(node_id: u64) -> Self {
         Self {
             node_id,
@@ -137,8 +146,8 @@ impl Config {
         }
     }
 
-    /// Returns a hash of the initial members (`founders`) and `bootstrap_data`. Returns `None` if this node is
-    /// the only initial member or joins an existing group.
+    /// Returns a hash of the initial members (`founders`) and `bootstrap_data`. Returns `None` if
+    /// this node is the only initial member or joins an existing group.
     pub(crate) fn founding_tag(&self) -> Option<FoundingTag> {
         if self.founders.len() < 2 {
             return None;

@@ -1,4 +1,5 @@
-//! Deliberate bugs that the simulation enables to prove that it finds them. See `mezzo_types::deliberate_bug`.
+//! Deliberate bugs that the simulation enables to prove that it finds them. See
+//! `mezzo_types::deliberate_bug`.
 
 /// Returns whether a deliberate bug is enabled: `if deliberate_bug!(Name)`.
 #[cfg(feature = "deliberate-bugs")]

@@ -1,5 +1,5 @@
-//! Executes the effects of the raft node: delivers events to the application, and sends messages and snapshots to other
-//! nodes.
+//! Executes the effects of the raft node: delivers events to the application, and sends messages
+//! and snapshots to other nodes.
 
 use std::thread::JoinHandle;
 
@@ -10,12 +10,13 @@ use crate::events::{EventSender, bytes_of};
 use crate::source;
 use crate::transport::{Inbox, Transport};
 
-/// Maximum number of events, and of their bytes, that are buffered before they are sent to the application. At either
-/// limit, the buffer is flushed early.
+/// Maximum number of events, and of their bytes, that are buffered before they are sent to the
+/// application. At either limit, the buffer is flushed early.
 const BUFFERED_EVENTS_MAX: usize = 1024;
 const BUFFERED_BYTES_MAX: usize = 1 << 20;
 
-/// Executes the raft node's effects: sends events to the application, and messages and snapshots to other nodes.
+/// Executes the raft node's effects: sends events to the application, and messages and snapshots to
+/// other nodes.
 pub(crate) struct Dispatcher {
     pub events: EventSender,
     /// Events that were not sent to the application yet; see `flush`.
@@ -42,8 +43,8 @@ impl Dispatcher {
     pub fn dispatch(&mut self, effect: Effect) {
         match effect {
             Effect::Event(event) => {
-                // Send `Restoring` to the application immediately instead of buffering it. The raft node blocks until
-                // the application has handled that event.
+                // Send `Restoring` to the application immediately instead of buffering it. The raft
+                // node blocks until the application has handled that event.
                 let is_blocking = matches!(event, LogEvent::Restoring { .. });
                 self.buffered_bytes += bytes_of(&event);
                 self.buffer.push(event);
@@ -58,7 +59,8 @@ impl Dispatcher {
         }
     }
 
-    /// Sends the buffered events to the application. Call this after each batch of inputs has been processed.
+    /// Sends the buffered events to the application. Call this after each batch of inputs has been
+    /// processed.
     pub fn flush(&mut self) {
         if !self.buffer.is_empty() {
             self.events.send(self.buffer.drain(..));
@@ -105,8 +107,9 @@ impl Dispatcher {
         }
     }
 
-    /// Shuts down the dispatcher: drops the transport, joins the threads that send snapshots, and returns the event
-    /// sender. Those threads stop before their next frame, because the log's input queue is already closed.
+    /// Shuts down the dispatcher: drops the transport, joins the threads that send snapshots, and
+    /// returns the event sender. Those threads stop before their next frame, because the log's
+    /// input queue is already closed.
     pub fn shut_down(self) -> EventSender {
         let Self { events, mut buffer, transport, snapshot_threads, .. } = self;
         events.send(buffer.drain(..));

@@ -4,7 +4,8 @@ use std::fmt::{self, Write};
 
 use slog::{Drain, KV, Level, Logger, OwnedKVList, Record, Serializer};
 
-/// Returns a slog logger for raft that forwards each record as a `tracing` event with the target `raft`.
+/// Returns a slog logger for raft that forwards each record as a `tracing` event with the target
+/// `raft`.
 pub(crate) fn logger() -> Logger {
     Logger::root(ToTracing, slog::o!())
 }
@@ -16,8 +17,9 @@ impl Drain for ToTracing {
     type Err = slog::Never;
 
     fn log(&self, record: &Record<'_>, values: &OwnedKVList) -> Result<(), slog::Never> {
-        // This is a macro because `tracing` requires the level to be a constant. The `match` below maps raft's info
-        // level to debug, because raft logs every step of an election at info level.
+        // This is a macro because `tracing` requires the level to be a constant. The `match` below
+        // maps raft's info level to debug, because raft logs every step of an election at info
+        // level.
         macro_rules! forward {
             ($level:expr) => {
                 if tracing::enabled!(target: "raft", $level) {

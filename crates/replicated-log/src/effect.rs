@@ -7,15 +7,16 @@ use crate::event::LogEvent;
 pub enum Effect {
     Event(LogEvent),
 
-    /// Send an encoded raft message to node `to`. The state that it depends on is already durable. Raft
-    /// tolerates lost, duplicated and delayed messages.
+    /// Send an encoded raft message to node `to`. The state that it depends on is already durable.
+    /// Raft tolerates lost, duplicated and delayed messages.
     Send {
         to: u64,
         message: Vec<u8>,
     },
 
-    /// Send a snapshot to another node. The snapshot travels as a separate stream of frames, which the `source` module
-    /// builds, and not in a raft message. Report the outcome to [`Node::state_sent`](crate::node::Node::state_sent).
+    /// Send a snapshot to another node. The snapshot travels as a separate stream of frames, which
+    /// the `source` module builds, and not in a raft message. Report the outcome to
+    /// [`Node::state_sent`](crate::node::Node::state_sent).
     SendState(Recipient),
 }
 

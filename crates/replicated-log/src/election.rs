@@ -1,18 +1,18 @@
 //! Deterministic election timeouts.
 //!
-//! The raft crate draws its timeouts from the thread's random number generator, so runs would not be
-//! reproducible. Its timeout is therefore disabled ([`NEVER`]). Instead, the node campaigns when raft's
-//! `election_elapsed` reaches a timeout drawn from a seed. Raft resets that counter when it hears from a leader
-//! or grants a vote.
+//! The raft crate draws its timeouts from the thread's random number generator, so runs would not
+//! be reproducible. Its timeout is therefore disabled ([`NEVER`]). Instead, the node campaigns when
+//! raft's `election_elapsed` reaches a timeout drawn from a seed. Raft resets that counter when it
+//! hears from a leader or grants a vote.
 
 use crate::random::Random;
 
-/// A number of ticks that is too large to ever elapse. It is used as raft's own election timeout, to disable that
-/// timeout.
+/// A number of ticks that is too large to ever elapse. It is used as raft's own election timeout,
+/// to disable that timeout.
 pub(crate) const NEVER: usize = 1 << 40;
 
-/// The timer that decides when this node starts a raft election (campaigns). It fires after a random election timeout,
-/// or earlier if an early campaign was scheduled.
+/// The timer that decides when this node starts a raft election (campaigns). It fires after a
+/// random election timeout, or earlier if an early campaign was scheduled.
 #[derive(Debug)]
 pub(crate) struct Election {
     random: Random,
@@ -20,8 +20,9 @@ pub(crate) struct Election {
     timeout_ticks: usize,
     /// The raft term in which `timeout_ticks` was chosen. Each new term gets a new random timeout.
     term: u64,
-    /// Ticks until this node starts an election without waiting for the full election timeout, if such an early
-    /// election is scheduled. The election starts only if the node still has no leader by then.
+    /// Ticks until this node starts an election without waiting for the full election timeout, if
+    /// such an early election is scheduled. The election starts only if the node still has no
+    /// leader by then.
     early_campaign_ticks: Option<usize>,
     timeouts_without_leader: u32,
 }
@@ -81,8 +82,8 @@ impl Election {
         self.early_campaign_ticks = Some(ticks);
     }
 
-    /// Advances the timer by one tick on a node that is not the leader and has not heard from a leader for
-    /// `elapsed_ticks`. Returns whether the node should campaign.
+    /// Advances the timer by one tick on a node that is not the leader and has not heard from a
+    /// leader for `elapsed_ticks`. Returns whether the node should campaign.
     pub fn tick(&mut self, elapsed_ticks: usize, has_leader: bool) -> bool {
         if has_leader {
             self.early_campaign_ticks = None;

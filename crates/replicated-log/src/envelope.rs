@@ -1,7 +1,7 @@
 //! Scans a raft message before decoding, to reject messages that would take too much memory.
 //!
-//! An entry can take two bytes on the wire but about a hundred in memory. Raft messages are protobuf: a
-//! sequence of fields, each with a tag (number and wire type) and a value.
+//! An entry can take two bytes on the wire but about a hundred in memory. Raft messages are
+//! protobuf: a sequence of fields, each with a tag (number and wire type) and a value.
 
 use crate::error::MessageError;
 
@@ -9,8 +9,8 @@ use crate::error::MessageError;
 const ENTRIES: u64 = 7;
 const SNAPSHOT: u64 = 9;
 
-/// Maximum number of entries in a message. A valid message stays below this limit: a leader sends at most 4 MiB of
-/// entries per message, and each entry takes at least five bytes.
+/// Maximum number of entries in a message. A valid message stays below this limit: a leader sends
+/// at most 4 MiB of entries per message, and each entry takes at least five bytes.
 const MAX_ENTRIES: usize = 1 << 20;
 
 /// Checks that an encoded raft message from `sender` may be decoded.
@@ -20,7 +20,8 @@ pub(crate) fn check(sender: Option<u64>, message: &[u8]) -> Result<(), MessageEr
     let mut entries = 0;
     while !rest.is_empty() {
         let Some((field, after)) = take_field(rest) else {
-            // The message is malformed. Do not reject it here; the protobuf decoder will report the error.
+            // The message is malformed. Do not reject it here; the protobuf decoder will report the
+            // error.
             return Ok(());
         };
         rest = after;

@@ -147,8 +147,8 @@ pub enum MessageError {
     )]
     Misattributed { from: u64, sender: u64 },
 
-    /// The message was not decoded, because it contains a snapshot or too many entries. Decoding it could take far more
-    /// memory than any valid message.
+    /// The message was not decoded, because it contains a snapshot or too many entries. Decoding it
+    /// could take far more memory than any valid message.
     #[error("rejected a raft message from node {sender:?} without decoding it: {reason}")]
     Oversized { sender: Option<u64>, reason: &'static str },
 
@@ -160,7 +160,8 @@ pub enum MessageError {
     #[error("rejected a raft message from node {from}: {reason}")]
     Invalid { from: u64, reason: &'static str },
 
-    /// The message is a raft response from a node that is not, or is no longer, a member of the group.
+    /// The message is a raft response from a node that is not, or is no longer, a member of the
+    /// group.
     #[error("rejected a raft message from node {from}, which is not a member of the group")]
     NotMember { from: u64 },
 }
@@ -239,8 +240,8 @@ pub enum ProposeError {
     #[error("the replicated log has stopped")]
     Stopped,
 
-    /// The log's input queue is full. Keep receiving events and then retry, because the log stops emptying this queue
-    /// while too many events are unread.
+    /// The log's input queue is full. Keep receiving events and then retry, because the log stops
+    /// emptying this queue while too many events are unread.
     #[error("too many changes are waiting to be written to the replicated log; try again later")]
     Full,
 

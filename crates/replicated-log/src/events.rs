@@ -11,8 +11,8 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use crate::event::LogEvent;
 
-/// Maximum number of queued events, and of their payload bytes. At the limit the log's thread blocks, so a slow
-/// application throttles its own proposals instead of filling memory.
+/// Maximum number of queued events, and of their payload bytes. At the limit the log's thread
+/// blocks, so a slow application throttles its own proposals instead of filling memory.
 const EVENTS_MAX: usize = 4096;
 const EVENT_BYTES_MAX: usize = 64 << 20;
 
@@ -45,8 +45,8 @@ struct State {
 }
 
 impl State {
-    /// Returns whether the queue is too full for an event of `bytes` bytes. An empty queue accepts any event, even an
-    /// event that exceeds the byte limit.
+    /// Returns whether the queue is too full for an event of `bytes` bytes. An empty queue accepts
+    /// any event, even an event that exceeds the byte limit.
     fn is_full_for(&self, bytes: usize) -> bool {
         !self.events.is_empty()
             && (self.events.len() >= EVENTS_MAX || self.bytes + bytes > EVENT_BYTES_MAX)
@@ -70,7 +70,8 @@ impl Channel {
         }
     }
 
-    /// Wakes the log's thread if it is waiting for space in the channel. Call this after removing events.
+    /// Wakes the log's thread if it is waiting for space in the channel. Call this after removing
+    /// events.
     fn notify_freed(&self, mut state: MutexGuard<'_, State>) {
         let is_sender_waiting = std::mem::take(&mut state.is_full);
         drop(state);
@@ -95,8 +96,8 @@ pub(crate) struct EventSender {
 }
 
 impl EventSender {
-    /// Sends events, blocking while the channel is full. Discards them if the receiver was dropped; see
-    /// [`EventSender::is_closed`].
+    /// Sends events, blocking while the channel is full. Discards them if the receiver was dropped;
+    /// see [`EventSender::is_closed`].
     pub fn send(&self, events: impl IntoIterator<Item = LogEvent>) {
         let mut state = self.channel.state.lock();
         for event in events {
@@ -132,8 +133,8 @@ impl Drop for EventSender {
     }
 }
 
-/// Receives a log's events. The events end only after the log's thread has dropped its handle of the store. Dropping
-/// this receiver stops the log.
+/// Receives a log's events. The events end only after the log's thread has dropped its handle of
+/// the store. Dropping this receiver stops the log.
 #[derive(Debug)]
 pub struct Events {
     channel: Arc<Channel>,
@@ -145,8 +146,8 @@ impl Events {
         poll_fn(|context| self.poll(context, State::pop)).await
     }
 
-    /// Waits for events and appends up to `limit` to `events`. Returns the number added, or 0 after the last
-    /// event. Cancel-safe.
+    /// Waits for events and appends up to `limit` to `events`. Returns the number added, or 0 after
+    /// the last event. Cancel-safe.
     pub async fn recv_many(&mut self, events: &mut Vec<LogEvent>, limit: usize) -> usize {
         let mut take = |state: &mut State| {
             let before = events.len();
@@ -189,8 +190,8 @@ impl Drop for Events {
         state.is_receiver_dropped = true;
         let events = std::mem::take(&mut state.events);
         drop(state);
-        // Dropping the events also drops any queued `StateHold`, which wakes the log's thread if it is waiting for that
-        // hold.
+        // Dropping the events also drops any queued `StateHold`, which wakes the log's thread if it
+        // is waiting for that hold.
         drop(events);
         self.channel.freed.notify_one();
     }

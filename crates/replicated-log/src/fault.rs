@@ -1,6 +1,7 @@
 //! Crash points: named places in the code at which a test can simulate a crash.
 
-/// Marks a step at which a test can simulate a crash. Does nothing without the `simulation` feature.
+/// Marks a step at which a test can simulate a crash. Does nothing without the `simulation`
+/// feature.
 #[cfg(not(feature = "simulation"))]
 #[inline(always)]
 pub(crate) fn step(_name: &'static str) {}
@@ -28,8 +29,8 @@ mod armed {
         });
     }
 
-    /// Sets a callback that runs whenever this thread reaches a named crash point (a call to `step`). `None` removes
-    /// the callback.
+    /// Sets a callback that runs whenever this thread reaches a named crash point (a call to
+    /// `step`). `None` removes the callback.
     pub fn on_step(observer: Option<Observer>) {
         OBSERVER.set(observer);
     }

@@ -2,12 +2,13 @@
 //!
 //! Numbers are big-endian. The first byte of a frame is its kind:
 //!
-//! - Kind 1 (header): format version (1 byte); recipient id, sender id, term and `conf_index` (8 bytes each); group id
-//!   (16 bytes). Raft's `SnapshotMetadata` and the column family names follow, each prefixed with its length (4 bytes).
-//! - Kind 2 (records): for each record, the index of its column family in the header (1 byte), the key and value
-//!   lengths (4 bytes each), the key and the value.
-//! - Kind 3 (end): the number of records (8 bytes) and a SHA-256 checksum. The checksum covers all previous frames,
-//!   each prefixed with its length (8 bytes).
+//! - Kind 1 (header): format version (1 byte); recipient id, sender id, term and `conf_index` (8
+//!   bytes each); group id (16 bytes). Raft's `SnapshotMetadata` and the column family names
+//!   follow, each prefixed with its length (4 bytes).
+//! - Kind 2 (records): for each record, the index of its column family in the header (1 byte), the
+//!   key and value lengths (4 bytes each), the key and the value.
+//! - Kind 3 (end): the number of records (8 bytes) and a SHA-256 checksum. The checksum covers all
+//!   previous frames, each prefixed with its length (8 bytes).
 //! - Kind 4 (rest): a continuation of the previous record's value.
 
 use prost_raft::Message;
@@ -18,7 +19,8 @@ use crate::config::GroupId;
 use crate::effect::Recipient;
 use crate::error::StateError;
 
-/// Target frame size. A frame is sent once it reaches this size; longer values continue in further frames.
+/// Target frame size. A frame is sent once it reaches this size; longer values continue in further
+/// frames.
 pub(crate) const FRAME_BYTES: usize = 256 << 10;
 
 /// Maximum key size. Keys are never split across frames.
@@ -40,11 +42,12 @@ const REST: u8 = 4;
 pub(crate) struct Header {
     pub recipient: Recipient,
     pub group: GroupId,
-    /// The index and term of the last log entry that the snapshot includes, and the members of the group.
+    /// The index and term of the last log entry that the snapshot includes, and the members of the
+    /// group.
     pub metadata: SnapshotMetadata,
-    /// Log index of the last membership change that is included in the member list of `metadata`. This index may exceed
-    /// `metadata.index`, the last entry that the application has applied, because the log applies a committed
-    /// membership change without waiting for the application.
+    /// Log index of the last membership change that is included in the member list of `metadata`.
+    /// This index may exceed `metadata.index`, the last entry that the application has applied,
+    /// because the log applies a committed membership change without waiting for the application.
     pub conf_index: u64,
     pub families: Vec<String>,
 }
@@ -254,9 +257,9 @@ mod tests {
         for frame in [header().encode(), frame, end_frame(&Checksum::default())] {
             for length in 0..frame.len() {
                 match decode(&frame[..length]) {
-                    // Some truncated frames still decode: a records frame that is cut before its first record, and a
-                    // header that is cut between two column family names. In a real transfer, the snapshot's checksum
-                    // detects these truncations.
+                    // Some truncated frames still decode: a records frame that is cut before its
+                    // first record, and a header that is cut between two column family names. In a
+                    // real transfer, the snapshot's checksum detects these truncations.
                     Ok(Frame::Records(mut decoded)) => {
                         assert!(length == 1 || decoded.any(|record| record.is_err()), "{length}");
                     }

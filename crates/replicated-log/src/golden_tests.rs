@@ -1,8 +1,8 @@
 //! Golden tests for the on-disk records and the snapshot frames.
 //!
-//! `written.txt` has one line for each record or frame: its name and its expected bytes in hexadecimal. Never change a
-//! line, because existing disks and nodes of the previous release use that encoding. Run the tests with
-//! `MEZZO_RECORD=1` to add the lines for new records.
+//! `written.txt` has one line for each record or frame: its name and its expected bytes in
+//! hexadecimal. Never change a line, because existing disks and nodes of the previous release use
+//! that encoding. Run the tests with `MEZZO_RECORD=1` to add the lines for new records.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -8,8 +8,8 @@ use crate::config::GroupId;
 use crate::membership::MembershipChange;
 use crate::records::{self, BASE, CONF_STATE, GROUP, HARD_STATE, NODE, RecordError, entry_key};
 
-/// The result of inspecting the records of a log that is not running: its contents and its inconsistencies. Unreadable
-/// records count as missing and are listed in `faults`.
+/// The result of inspecting the records of a log that is not running: its contents and its
+/// inconsistencies. Unreadable records count as missing and are listed in `faults`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Inspection {
     pub node_id: Option<u64>,
@@ -52,7 +52,8 @@ pub enum Content {
 }
 
 impl Inspection {
-    /// Inspects the records of [`FAMILIES`](crate::FAMILIES). `applied` is the application's applied index.
+    /// Inspects the records of [`FAMILIES`](crate::FAMILIES). `applied` is the application's
+    /// applied index.
     pub fn of(state: &FamilyContents, entries: &FamilyContents, applied: u64) -> Self {
         let conf_state = decode_or_default::<ConfState>(state, CONF_STATE);
         let node_id = state.get(NODE).and_then(|value| value.as_slice().try_into().ok());
@@ -89,8 +90,8 @@ impl Inspection {
         self.entries.last().map_or(self.compacted.0, |entry| entry.index)
     }
 
-    /// Returns the term of the entry at `index`. The term is known only for retained entries and for the last compacted
-    /// entry.
+    /// Returns the term of the entry at `index`. The term is known only for retained entries and
+    /// for the last compacted entry.
     pub fn term_of(&self, index: u64) -> Option<u64> {
         if index == self.compacted.0 {
             return Some(self.compacted.1);
@@ -151,8 +152,8 @@ impl Inspection {
     fn check_bounds(&mut self, applied: u64) {
         let last = self.last();
         let last_term = self.entries.last().map_or(self.compacted.1, |entry| entry.term);
-        // The first log entry (index 1) never holds an application payload, so it counts as applied even if the
-        // application has applied nothing.
+        // The first log entry (index 1) never holds an application payload, so it counts as applied
+        // even if the application has applied nothing.
         let effective_applied = applied.max(records::FOUNDING.0.min(last));
         if effective_applied < self.compacted.0 {
             self.faults.push(format!(

@@ -1,19 +1,21 @@
-//! The masters' replicated log. It delivers payloads to all nodes in the same order, and never revokes a
-//! delivered payload.
+//! The masters' replicated log. It delivers payloads to all nodes in the same order, and never
+//! revokes a delivered payload.
 //!
-//! [`Log::start`] (one node) and [`Log::start_with`] (up to 7 nodes) run raft on a dedicated thread. The log uses the
-//! column families [`FAMILIES`] of a [`mezzo_store::Store`] that it shares with the *application*, the state machine
-//! that uses the log. Propose through [`Log`] and receive [`LogEvent`]s from [`Events`].
+//! [`Log::start`] (one node) and [`Log::start_with`] (up to 7 nodes) run raft on a dedicated
+//! thread. The log uses the column families [`FAMILIES`] of a [`mezzo_store::Store`] that it shares
+//! with the *application*, the state machine that uses the log. Propose through [`Log`] and receive
+//! [`LogEvent`]s from [`Events`].
 //! A [`Transport`], such as [`grpc`], connects the nodes. The crate's README has the full contract.
 //!
 //! Modules:
-//! - Runtime: `log` (handle), `worker` (thread), `clock`, `queue` (inputs), `events` (outputs), `dispatcher`
-//!   (executes effects), `transport` (network interface), `grpc`.
-//! - Raft: `node` (raft without a thread), `effect`, `election` (timeouts), `pending_proposals` (unanswered proposals),
-//!   `membership`, `envelope` (checks before decoding).
-//! - Snapshots: `source` (sending), `frame` (wire format), `spool` (receiving), `transfers` (tracking).
-//! - Storage: `storage` (raft's view of the store), `tail` (cache of recent entries), `records` (keys and
-//!   values), `repair` (repair), `inspection` (offline inspection).
+//! - Runtime: `log` (handle), `worker` (thread), `clock`, `queue` (inputs), `events` (outputs),
+//!   `dispatcher` (executes effects), `transport` (network interface), `grpc`.
+//! - Raft: `node` (raft without a thread), `effect`, `election` (timeouts), `pending_proposals`
+//!   (unanswered proposals), `membership`, `envelope` (checks before decoding).
+//! - Snapshots: `source` (sending), `frame` (wire format), `spool` (receiving), `transfers`
+//!   (tracking).
+//! - Storage: `storage` (raft's view of the store), `tail` (cache of recent entries), `records`
+//!   (keys and values), `repair` (repair), `inspection` (offline inspection).
 //! - Support: `config`, `status`, `event`, `error`, `random`, `drain` (raft's logging).
 //! - Testing only: `fault` (crash points), `simulation`, `deliberate_bug` (deliberate bugs).
 

@@ -19,8 +19,8 @@ use crate::status::{Leadership, Status};
 use crate::transport::{Inbox, Transport};
 use crate::worker::Worker;
 
-/// Handle of a running log. When the last clone is dropped, the log's thread finishes its current batch of work and
-/// stops.
+/// Handle of a running log. When the last clone is dropped, the log's thread finishes its current
+/// batch of work and stops.
 #[derive(Debug, Clone)]
 pub struct Log {
     handle: Arc<Handle>,
@@ -40,9 +40,9 @@ impl Drop for Handle {
 impl Log {
     /// Opens or creates a single-node log in `store`, and starts its thread.
     ///
-    /// `applied` is the index of the last [`LogEvent::Committed`](crate::LogEvent::Committed) that the application has
-    /// applied to the same store, or 0. Later entries are delivered again, followed by
-    /// [`LogEvent::Leader`](crate::LogEvent::Leader).
+    /// `applied` is the index of the last [`LogEvent::Committed`](crate::LogEvent::Committed) that
+    /// the application has applied to the same store, or 0. Later entries are delivered again,
+    /// followed by [`LogEvent::Leader`](crate::LogEvent::Leader).
     ///
     /// # Errors
     /// The stored log belongs to another node or does not match the state; see [`StartError`].
@@ -54,8 +54,8 @@ impl Log {
         Self::start_with(store, config, applied, |_| Box::new(NoTransport))
     }
 
-    /// Like [`Log::start`], for a group that has or may get several nodes. `transport` builds the transport
-    /// from the [`Inbox`] for incoming messages.
+    /// Like [`Log::start`], for a group that has or may get several nodes. `transport` builds the
+    /// transport from the [`Inbox`] for incoming messages.
     ///
     /// # Errors
     /// See [`Log::start`].
@@ -95,7 +95,8 @@ impl Log {
     /// The log's records are unreadable or inconsistent.
     pub fn node_id(store: &Store) -> Result<Option<u64>, StartError> {
         let Some(state) = records::load_state(store)? else { return Ok(None) };
-        // The record of the node id is optional in a single-node log, whose only voter is this node.
+        // The record of the node id is optional in a single-node log, whose only voter is this
+        // node.
         Ok(state.node.or(state.conf_state.voters.first().copied()))
     }
 
@@ -119,17 +120,20 @@ impl Log {
     /// Proposes a payload without blocking. Proposals from one thread keep their order.
     ///
     /// The outcome is an event with the caller-chosen `token`:
-    /// [`LogEvent::Committed`](crate::LogEvent::Committed), [`LogEvent::Dropped`](crate::LogEvent::Dropped) or,
-    /// rarely, [`LogEvent::Uncertain`](crate::LogEvent::Uncertain).
+    /// [`LogEvent::Committed`](crate::LogEvent::Committed),
+    /// [`LogEvent::Dropped`](crate::LogEvent::Dropped) or, rarely,
+    /// [`LogEvent::Uncertain`](crate::LogEvent::Uncertain).
     ///
     /// # Errors
-    /// The log has stopped, its queue is full, or the payload is empty or too large. No event follows.
+    /// The log has stopped, its queue is full, or the payload is empty or too large. No event
+    /// follows.
     pub fn propose(&self, token: u64, payload: Vec<u8>) -> Result<(), ProposeError> {
         self.queue().propose(Proposal { token, payload })
     }
 
-    /// Requests a linearizable read. [`LogEvent::ReadIndex`](crate::LogEvent::ReadIndex) with this `token`
-    /// follows once all entries committed before this call are delivered. On failure, `Dropped` follows.
+    /// Requests a linearizable read. [`LogEvent::ReadIndex`](crate::LogEvent::ReadIndex) with this
+    /// `token` follows once all entries committed before this call are delivered. On failure,
+    /// `Dropped` follows.
     ///
     /// # Errors
     /// The log has stopped, or its queue is full. No event follows.
@@ -137,8 +141,8 @@ impl Log {
         self.queue().request(Command::Read { token })
     }
 
-    /// Requests a membership change. The outcome is [`LogEvent::Members`](crate::LogEvent::Members) or
-    /// `Dropped`, with this `token`.
+    /// Requests a membership change. The outcome is [`LogEvent::Members`](crate::LogEvent::Members)
+    /// or `Dropped`, with this `token`.
     ///
     /// # Errors
     /// The log has stopped, or its queue is full. No event follows.
@@ -146,9 +150,9 @@ impl Log {
         self.queue().request(Command::Change { token, change })
     }
 
-    /// Requests a leadership transfer to `node_id`. [`LogEvent::NotLeader`](crate::LogEvent::NotLeader) follows
-    /// on success, and `Dropped` with this `token` if the transfer cannot start. A transfer that times out
-    /// causes no event.
+    /// Requests a leadership transfer to `node_id`.
+    /// [`LogEvent::NotLeader`](crate::LogEvent::NotLeader) follows on success, and `Dropped` with
+    /// this `token` if the transfer cannot start. A transfer that times out causes no event.
     ///
     /// # Errors
     /// The log has stopped, or its queue is full. No event follows.
@@ -156,8 +160,9 @@ impl Log {
         self.queue().request(Command::Transfer { token, node_id })
     }
 
-    /// Starts an election. Needed only if [`Config::campaigns`] disables automatic elections. Nodes with a
-    /// newer log or an active leader refuse their vote. Watch [`Log::leadership`] for the result.
+    /// Starts an election. Needed only if [`Config::campaigns`] disables automatic elections. Nodes
+    /// with a newer log or an active leader refuse their vote. Watch [`Log::leadership`] for the
+    /// result.
     ///
     /// # Errors
     /// The log has stopped, or its queue is full.
@@ -170,14 +175,14 @@ impl Log {
         self.handle.inbox.leadership.subscribe()
     }
 
-    /// Reports that the application has applied entries up to `index` to the store, so that the log may compact them.
-    /// An unsynced write is enough.
+    /// Reports that the application has applied entries up to `index` to the store, so that the log
+    /// may compact them. An unsynced write is enough.
     pub fn applied(&self, index: u64) {
         self.queue().applied(index);
     }
 
-    /// Returns a watch on the latest [`Config::metadata`] of each node that has connected since this node
-    /// started.
+    /// Returns a watch on the latest [`Config::metadata`] of each node that has connected since
+    /// this node started.
     pub fn peer_metadata(&self) -> watch::Receiver<BTreeMap<u64, Bytes>> {
         self.handle.inbox.peer_metadata.subscribe()
     }

@@ -2,10 +2,12 @@
 
 use raft::eraftpb::{ConfChange, ConfChangeType, ConfState};
 
-/// A membership change. Changes are made one at a time, so that the old and new majorities always overlap.
+/// A membership change. Changes are made one at a time, so that the old and new majorities always
+/// overlap.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MembershipChange {
-    /// Adds a learner, which replicates the log but does not vote. This is the first step of adding a voter.
+    /// Adds a learner, which replicates the log but does not vote. This is the first step of adding
+    /// a voter.
     AddLearner(u64),
     /// Promotes a learner that has caught up to a voter.
     Promote(u64),

@@ -1,17 +1,18 @@
 //! A raft node that is driven step by step, without a thread, clock or network.
 //!
-//! Inputs change raft's in-memory state. [`Node::drive`] then persists the changes and emits [`Effect`]s. A
-//! message that depends on a vote or on entries is sent only after they are synced. A leader may send appends
-//! earlier (raft thesis, 10.2.1), so that all disks write in parallel. It may also prepare the next round
-//! during a sync ([`Node::drive_ahead`]).
+//! Inputs change raft's in-memory state. [`Node::drive`] then persists the changes and emits
+//! [`Effect`]s. A message that depends on a vote or on entries is sent only after they are synced.
+//! A leader may send appends earlier (raft thesis, 10.2.1), so that all disks write in parallel. It
+//! may also prepare the next round during a sync ([`Node::drive_ahead`]).
 //!
 //! Workarounds for raft 0.7:
 //! - Membership changes apply only between rounds, and a removed leader steps down immediately
 //!   (`membership_changes`).
-//! - Reads wait until the leader has committed in its term, because raft silently drops earlier reads (`reads`).
+//! - Reads wait until the leader has committed in its term, because raft silently drops earlier
+//!   reads (`reads`).
 //! - Raft's own election timeout is disabled (`election`).
-//! - [`Node::drive`] delivers all committed entries before a campaign, because a campaign loads them all into
-//!   memory.
+//! - [`Node::drive`] delivers all committed entries before a campaign, because a campaign loads
+//!   them all into memory.
 //!
 //! This module opens the node and runs rounds. A *round* processes one raft `Ready`.
 
@@ -47,12 +48,13 @@ use crate::pending_proposals::PendingProposals;
 use crate::spool::{self, Spool};
 use crate::storage::LogStorage;
 
-/// Maximum total size of the committed entries in one raft `Ready`. Limits the memory that the replay of a long log
-/// takes.
+/// Maximum total size of the committed entries in one raft `Ready`. Limits the memory that the
+/// replay of a long log takes.
 const READY_BYTES_MAX: u64 = 4 << 20;
 
-/// Maximum total size of the entries in one raft message. A single larger entry is sent in a message of its own. The
-/// limit equals the size of one batch of proposals (`ROUND_BYTES`), so that a batch usually fits in one message.
+/// Maximum total size of the entries in one raft message. A single larger entry is sent in a
+/// message of its own. The limit equals the size of one batch of proposals (`ROUND_BYTES`), so that
+/// a batch usually fits in one message.
 const MESSAGE_BYTES: u64 = 4 << 20;
 
 /// Maximum number of in-flight append messages per follower.
@@ -64,8 +66,8 @@ pub struct Node {
     election: Election,
     /// The number of ticks for which each follower still counts as active; see `activity`.
     active_ticks: BTreeMap<u64, usize>,
-    /// A pre-vote request that raft ignored because this node still had a leader. It is processed again if that leader
-    /// is lost.
+    /// A pre-vote request that raft ignored because this node still had a leader. It is processed
+    /// again if that leader is lost.
     ignored_pre_vote: Option<Message>,
     /// This node's proposals that are appended to the log but not committed yet.
     pub(crate) pending: PendingProposals,
@@ -75,17 +77,18 @@ pub struct Node {
     reads_term: u64,
     /// The term that was announced in the last `Leader` event, while this node leads.
     leading: Option<u64>,
-    /// The `leader` field of the last `NotLeader` event sent to the application. Used to detect that the leader has
-    /// changed and a new event is due.
+    /// The `leader` field of the last `NotLeader` event sent to the application. Used to detect
+    /// that the leader has changed and a new event is due.
     reported_leader: Option<u64>,
     has_reported_removal: bool,
-    /// Other nodes report when their membership does not include this node. This is the highest log index of such a
-    /// membership, or 0 if there was no report; see `removal`.
+    /// Other nodes report when their membership does not include this node. This is the highest log
+    /// index of such a membership, or 0 if there was no report; see `removal`.
     absent_at: u64,
-    /// The term in which this node, as the first leader of a new group, has proposed the group's id. It prevents a
-    /// second proposal in the same term.
+    /// The term in which this node, as the first leader of a new group, has proposed the group's
+    /// id. It prevents a second proposal in the same term.
     group_proposed_term: Option<u64>,
-    /// Index of the last entry that was delivered to the application or is already part of the application's state.
+    /// Index of the last entry that was delivered to the application or is already part of the
+    /// application's state.
     delivered: u64,
     /// Index of the last entry that the application has applied to the store.
     applied: u64,
@@ -99,8 +102,9 @@ impl Node {
         let storage = LogStorage::open(store, config, applied)?;
         spool::clear(&dir)?;
         let applied = storage.effective_applied(applied);
-        // Cap the applied index at the commit index, as raft requires. The cap is needed because `effective_applied`
-        // always counts the first log entry as applied, although a single-node group may not have committed it yet.
+        // Cap the applied index at the commit index, as raft requires. The cap is needed because
+        // `effective_applied` always counts the first log entry as applied, although a single-node
+        // group may not have committed it yet.
         let applied = applied.min(storage.hard_state().commit);
         let raft_config = raft::Config {
             id: config.node_id,
@@ -115,9 +119,9 @@ impl Node {
             max_uncommitted_size: UNCOMMITTED_BYTES,
             check_quorum: true,
             pre_vote: true,
-            // Send no extra message when the commit index advances. Followers learn the index from the next append or
-            // heartbeat, which saves each follower a message, a write and a wake-up per commit. The commit of a
-            // membership change is still broadcast immediately.
+            // Send no extra message when the commit index advances. Followers learn the index from
+            // the next append or heartbeat, which saves each follower a message, a write and a
+            // wake-up per commit. The commit of a membership change is still broadcast immediately.
             skip_bcast_commit: true,
             ..raft::Config::default()
         };
@@ -166,8 +170,8 @@ impl Node {
         self.raw.raft.state == StateRole::Leader
     }
 
-    /// Runs raft until it is idle: persists all new proposals in one synced batch, then delivers the committed
-    /// entries.
+    /// Runs raft until it is idle: persists all new proposals in one synced batch, then delivers
+    /// the committed entries.
     pub fn drive(&mut self, emit: Emit<'_>) -> Result<(), LogError> {
         self.drive_ahead(emit)?;
         while self.is_writing() {
@@ -176,8 +180,8 @@ impl Node {
         Ok(())
     }
 
-    /// Like [`Node::drive`], but on a leader returns without waiting until the new entries are synced to disk.
-    /// [`Node::is_writing`] tells whether unsynced entries remain.
+    /// Like [`Node::drive`], but on a leader returns without waiting until the new entries are
+    /// synced to disk. [`Node::is_writing`] tells whether unsynced entries remain.
     pub fn drive_ahead(&mut self, emit: Emit<'_>) -> Result<(), LogError> {
         self.notify_removed(emit);
         loop {
@@ -203,10 +207,10 @@ impl Node {
         let mut messages = ready.take_messages();
         let mut synced_messages = ready.take_persisted_messages();
         if has_new_term_or_vote {
-            // Hold back all messages until the new term and vote are synced to disk. Raft does not ensure this for a
-            // sole voter: that voter becomes the leader within one `Ready`, and would send entries of the new term to a
-            // learner before the term is durable. After a crash, the node could then lead a second time in the same
-            // term.
+            // Hold back all messages until the new term and vote are synced to disk. Raft does not
+            // ensure this for a sole voter: that voter becomes the leader within one `Ready`, and
+            // would send entries of the new term to a learner before the term is durable. After a
+            // crash, the node could then lead a second time in the same term.
             synced_messages.append(&mut messages);
         }
         self.send_messages(messages, emit);
@@ -214,8 +218,8 @@ impl Node {
         for state in ready.take_read_states() {
             self.reads.confirm(&state.request_ctx, state.index);
         }
-        // A membership change must not be applied in the middle of a `Ready`. Defer the first change, and all committed
-        // entries after it, until the rest of this `Ready` is processed.
+        // A membership change must not be applied in the middle of a `Ready`. Defer the first
+        // change, and all committed entries after it, until the rest of this `Ready` is processed.
         let mut committed = ready.take_committed_entries();
         let is_change = |entry: &Entry| entry.entry_type() != EntryType::EntryNormal;
         let mut deferred = committed
@@ -223,16 +227,17 @@ impl Node {
             .position(is_change)
             .map_or_else(Vec::new, |position| committed.split_off(position));
         self.deliver(committed, emit)?;
-        // Decide whether the write may be synced in the background. That is allowed only on a leader, and only if this
-        // `Ready` has no new term or vote, no membership change and no snapshot.
+        // Decide whether the write may be synced in the background. That is allowed only on a
+        // leader, and only if this `Ready` has no new term or vote, no membership change and no
+        // snapshot.
         let may_defer_sync = self.is_leader()
             && !has_new_term_or_vote
             && deferred.is_empty()
             && ready.snapshot().is_empty()
             && !ready.entries().iter().any(is_change);
         if !may_defer_sync {
-            // Wait for the earlier background syncs first: advancing this `Ready` tells raft that all earlier writes
-            // are durable too.
+            // Wait for the earlier background syncs first: advancing this `Ready` tells raft that
+            // all earlier writes are durable too.
             self.await_writes()?;
         }
         if ready.snapshot().is_empty() {
@@ -241,9 +246,10 @@ impl Node {
             self.install(&ready, emit)?;
         }
         if self.is_writing() {
-            // The disk sync is still pending, so advance raft without marking this `Ready`'s entries as durable;
-            // `finish_write` does that later. No messages or membership changes wait for the sync, because a `Ready`
-            // that has any is synced above and takes the `else` branch.
+            // The disk sync is still pending, so advance raft without marking this `Ready`'s
+            // entries as durable; `finish_write` does that later. No messages or membership changes
+            // wait for the sync, because a `Ready` that has any is synced above and takes the
+            // `else` branch.
             debug_assert!(synced_messages.is_empty() && deferred.is_empty());
             self.raw.advance_append_async(ready);
         } else {
@@ -260,13 +266,14 @@ impl Node {
         Ok(())
     }
 
-    /// Writes the entries and the hard state of `ready` to the store. If `may_defer_sync` is set, leaves the disk
-    /// sync pending instead of waiting for it. The caller sets the flag if this node is the leader and `ready`
-    /// has no new vote, membership change or snapshot.
+    /// Writes the entries and the hard state of `ready` to the store. If `may_defer_sync` is set,
+    /// leaves the disk sync pending instead of waiting for it. The caller sets the flag if this
+    /// node is the leader and `ready` has no new vote, membership change or snapshot.
     fn persist(&mut self, ready: &mut Ready, may_defer_sync: bool) -> Result<(), LogError> {
         let (mut sync, entries) = (ready.must_sync(), ready.take_entries());
         if may_defer_sync && !sync {
-            // Only the commit index has changed. Keep it in memory; it is written with the next entries.
+            // Only the commit index has changed. Keep it in memory; it is written with the next
+            // entries.
             let commit = ready.hs().map_or(0, |hard_state| hard_state.commit);
             self.raw.mut_store().set_commit(commit);
             return Ok(());
@@ -283,8 +290,8 @@ impl Node {
         mezzo_fault_points::hit!("raft.persisting");
         let written = self.raw.mut_store().persist(entries, ready.hs());
         let unsynced = written.map_err(LogError::Write)?;
-        // If raft requires no sync, then only the commit index has changed, and raft can recover that index after a
-        // crash.
+        // If raft requires no sync, then only the commit index has changed, and raft can recover
+        // that index after a crash.
         if sync && may_defer_sync {
             self.writes.push_back(Write { number: ready.number(), unsynced, is_syncing: false });
         } else if sync {
@@ -314,7 +321,8 @@ impl Node {
         self.raw.store().check_invariants();
     }
 
-    /// Makes this node a follower in the next term, as if it had received a message from a newer leader.
+    /// Makes this node a follower in the next term, as if it had received a message from a newer
+    /// leader.
     #[cfg(test)]
     pub fn depose(&mut self) {
         let term = self.raw.raft.term + 1;

@@ -26,8 +26,8 @@ impl PendingProposals {
 
     /// Returns the token of the proposal that became the committed entry (`index`, `term`), if any.
     ///
-    /// Calls `on_dropped` for each proposal that can never be committed, because another entry was committed at
-    /// its index, or an entry of a later term was committed at a lower index.
+    /// Calls `on_dropped` for each proposal that can never be committed, because another entry was
+    /// committed at its index, or an entry of a later term was committed at a lower index.
     pub fn settle(
         &mut self,
         index: u64,
@@ -46,8 +46,9 @@ impl PendingProposals {
         None
     }
 
-    /// Removes the proposals with a log index up to `index`, and returns their tokens. Use this when their outcome
-    /// cannot be known, for example because a snapshot has replaced those log entries.
+    /// Removes the proposals with a log index up to `index`, and returns their tokens. Use this
+    /// when their outcome cannot be known, for example because a snapshot has replaced those log
+    /// entries.
     pub fn remove_up_to(&mut self, index: u64) -> Vec<u64> {
         let (removed, kept) =
             self.proposals.drain(..).partition::<Vec<_>, _>(|proposal| proposal.index <= index);
@@ -83,7 +84,8 @@ mod tests {
         check(&mut pending, (4, 2), None, &[14, 15]);
         check(&mut pending, (5, 4), Some(45), &[]);
         check(&mut pending, (6, 4), Some(46), &[]);
-        // An entry from an older leader was committed at the proposal's index, so the proposal is dropped.
+        // An entry from an older leader was committed at the proposal's index, so the proposal is
+        // dropped.
         check(&mut pending, (7, 3), None, &[47]);
         assert_eq!(pending.len(), 0);
     }

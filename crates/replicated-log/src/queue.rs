@@ -11,19 +11,21 @@ use crate::error::ProposeError;
 use crate::membership::MembershipChange;
 use crate::spool::Spool;
 
-/// Maximum payload size of one proposal. A payload must fit into one message between masters, with room to spare.
+/// Maximum payload size of one proposal. A payload must fit into one message between masters, with
+/// room to spare.
 pub const MAX_PAYLOAD_BYTES: usize = 16 << 20;
 
-/// Maximum number of queued proposals, and of their payload bytes. These limits are reached only if the disk cannot
-/// keep up.
+/// Maximum number of queued proposals, and of their payload bytes. These limits are reached only if
+/// the disk cannot keep up.
 pub const MAX_QUEUED: usize = 65_536;
 pub const MAX_QUEUED_BYTES: usize = 64 << 20;
 
-/// Target size in bytes of the proposals that the log's thread takes from the queue at once. They are written in one
-/// store batch and share one disk sync.
+/// Target size in bytes of the proposals that the log's thread takes from the queue at once. They
+/// are written in one store batch and share one disk sync.
 const ROUND_BYTES: usize = 4 << 20;
 
-/// Maximum number of queued messages from other nodes, and of their bytes. Raft resends dropped messages.
+/// Maximum number of queued messages from other nodes, and of their bytes. Raft resends dropped
+/// messages.
 const MAX_MESSAGES: usize = 4096;
 const MAX_MESSAGE_BYTES: usize = 64 << 20;
 
@@ -68,7 +70,8 @@ pub(crate) enum Command {
     Unreachable {
         node_id: u64,
     },
-    /// Another node reports that the committed membership at log index `index` does not include this node.
+    /// Another node reports that the committed membership at log index `index` does not include
+    /// this node.
     Absent {
         index: u64,
     },
@@ -88,12 +91,12 @@ pub(crate) struct StateSent {
 pub(crate) struct Work {
     pub proposals: Vec<Proposal>,
     pub messages: Vec<PeerMessage>,
-    /// Outcomes of finished snapshot transfers. Process them before `messages`, because raft must learn that a transfer
-    /// has ended before it sees the recipient's response to the snapshot.
+    /// Outcomes of finished snapshot transfers. Process them before `messages`, because raft must
+    /// learn that a transfer has ended before it sees the recipient's response to the snapshot.
     pub sent_snapshots: Vec<StateSent>,
     pub commands: Vec<Command>,
-    /// Number of the latest batch from raft-rs (a `Ready`) that has been synced in the background. `None` if that number
-    /// has not changed.
+    /// Number of the latest batch from raft-rs (a `Ready`) that has been synced in the background.
+    /// `None` if that number has not changed.
     pub synced_ready_number: Option<u64>,
     /// The application's applied index, if it has changed.
     pub applied: Option<u64>,
@@ -146,7 +149,8 @@ impl Queue {
         if state.proposals.len() >= MAX_QUEUED || state.bytes + bytes > MAX_QUEUED_BYTES {
             return Err(ProposeError::Full);
         }
-        // The log's thread sleeps only while the queue is empty, so only an input to an empty queue has to wake it.
+        // The log's thread sleeps only while the queue is empty, so only an input to an empty queue
+        // has to wake it.
         let was_idle = state.is_idle();
         state.bytes += bytes;
         state.proposals.push_back(proposal);
@@ -161,8 +165,8 @@ impl Queue {
         }
     }
 
-    /// Queues a message from another node, or drops it if the queue is full. Returns whether the log is still
-    /// running.
+    /// Queues a message from another node, or drops it if the queue is full. Returns whether the
+    /// log is still running.
     pub fn push_message(&self, incoming: PeerMessage) -> bool {
         let mut state = self.state.lock();
         if state.closed {
@@ -178,8 +182,8 @@ impl Queue {
         true
     }
 
-    /// Queues a request that was made through a [`Log`](crate::Log) method, such as a read or a membership change.
-    /// Fails if [`MAX_COMMANDS`] commands are already queued.
+    /// Queues a request that was made through a [`Log`](crate::Log) method, such as a read or a
+    /// membership change. Fails if [`MAX_COMMANDS`] commands are already queued.
     pub fn request(&self, command: Command) -> Result<(), ProposeError> {
         if self.state.lock().commands.len() >= MAX_COMMANDS {
             return Err(ProposeError::Full);
@@ -187,8 +191,9 @@ impl Queue {
         self.push_command(command)
     }
 
-    /// Queues a command without checking the queue's limit. The transport uses this to report a lost connection or lost
-    /// messages. Those reports need no limit, because each peer causes only a few.
+    /// Queues a command without checking the queue's limit. The transport uses this to report a
+    /// lost connection or lost messages. Those reports need no limit, because each peer causes only
+    /// a few.
     pub fn push_command(&self, command: Command) -> Result<(), ProposeError> {
         let mut state = self.state.lock();
         if state.closed {
@@ -200,9 +205,9 @@ impl Queue {
         Ok(())
     }
 
-    /// Queues the outcome of a snapshot transfer for the log's thread. `is_complete` is true if the whole
-    /// snapshot was sent. Does nothing if the log has stopped. These outcomes need no queue limit, because each
-    /// node has at most one transfer at a time.
+    /// Queues the outcome of a snapshot transfer for the log's thread. `is_complete` is true if the
+    /// whole snapshot was sent. Does nothing if the log has stopped. These outcomes need no queue
+    /// limit, because each node has at most one transfer at a time.
     pub fn state_sent(&self, recipient: Recipient, is_complete: bool) {
         let mut state = self.state.lock();
         if !state.closed {
@@ -212,8 +217,8 @@ impl Queue {
         }
     }
 
-    /// Tells the log's thread that a background sync has finished: all writes up to the raft `Ready` with this `number`
-    /// are durable.
+    /// Tells the log's thread that a background sync has finished: all writes up to the raft
+    /// `Ready` with this `number` are durable.
     pub fn mark_synced(&self, number: u64) {
         let mut state = self.state.lock();
         let was_idle = state.is_idle();
@@ -221,15 +226,17 @@ impl Queue {
         self.wake(state, was_idle);
     }
 
-    /// Records the index of the last entry that the application has applied. Does not wake the log's thread: the index
-    /// only allows old entries to be compacted, which can wait until the thread has other work.
+    /// Records the index of the last entry that the application has applied. Does not wake the
+    /// log's thread: the index only allows old entries to be compacted, which can wait until the
+    /// thread has other work.
     pub fn applied(&self, index: u64) {
         let mut state = self.state.lock();
         state.applied = state.applied.max(Some(index));
     }
 
-    /// Waits for inputs, and then takes all queued inputs, but only about [`ROUND_BYTES`] of proposals. Returns an
-    /// empty [`Work`] if no input arrives within `max_wait`. Returns `None` once the queue is closed.
+    /// Waits for inputs, and then takes all queued inputs, but only about [`ROUND_BYTES`] of
+    /// proposals. Returns an empty [`Work`] if no input arrives within `max_wait`. Returns `None`
+    /// once the queue is closed.
     pub fn take(&self, max_wait: Option<Duration>) -> Option<Work> {
         let mut state = self.state.lock();
         let is_idle = |state: &mut State| state.is_idle() && !state.closed;

@@ -1,7 +1,7 @@
 //! A seeded random number generator.
 
-/// The SplitMix64 generator (Steele, Lea, Flood 2014). It needs little code and gives the same numbers on every
-/// machine.
+/// The SplitMix64 generator (Steele, Lea, Flood 2014). It needs little code and gives the same
+/// numbers on every machine.
 #[derive(Debug)]
 pub(crate) struct Random {
     state: u64,

@@ -9,54 +9,56 @@ use crate::config::{FoundingTag, GroupId};
 /// Column family of raft's metadata. Its keys are the constants below.
 const STATE: &str = "log_state";
 
-/// Column family of raft `Entry` values. The key is the index, 8 bytes big-endian, so keys sort in log order.
+/// Column family of raft `Entry` values. The key is the index, 8 bytes big-endian, so keys sort in
+/// log order.
 const ENTRIES: &str = "log_entries";
 
 /// The column families that a store needs to hold a log, for its [`Layout`](mezzo_store::Layout).
 pub const FAMILIES: [&str; 2] = [STATE, ENTRIES];
 
-/// Key of raft's `HardState`: term, vote and commit index. The stored commit index may be out of date, because a change
-/// of only that index is saved with the next write.
+/// Key of raft's `HardState`: term, vote and commit index. The stored commit index may be out of
+/// date, because a change of only that index is saved with the next write.
 pub(crate) const HARD_STATE: &[u8] = b"hard_state";
 
-/// Key of raft's `ConfState`: the members of the group. The list is empty on a node that is waiting to join.
+/// Key of raft's `ConfState`: the members of the group. The list is empty on a node that is waiting
+/// to join.
 pub(crate) const CONF_STATE: &[u8] = b"conf_state";
 
-/// Key of the log index of the last membership change that the stored member list (`conf_state`) includes. The value
-/// has 8 bytes, big-endian. A missing record means zero.
+/// Key of the log index of the last membership change that the stored member list (`conf_state`)
+/// includes. The value has 8 bytes, big-endian. A missing record means zero.
 pub(crate) const CONF_INDEX: &[u8] = b"conf_index";
 
-/// Key of the record that describes where the log starts, stored as raft's `SnapshotMetadata`. It has the index and
-/// term of the last compacted entry (initially zero). It also has a member list, which may already include membership
-/// changes after that entry.
+/// Key of the record that describes where the log starts, stored as raft's `SnapshotMetadata`. It
+/// has the index and term of the last compacted entry (initially zero). It also has a member list,
+/// which may already include membership changes after that entry.
 pub(crate) const BASE: &[u8] = b"base";
 
-/// Key of this node's id, 8 bytes big-endian. The record is missing in logs of releases that supported only single-node
-/// groups.
+/// Key of this node's id, 8 bytes big-endian. The record is missing in logs of releases that
+/// supported only single-node groups.
 pub(crate) const NODE: &[u8] = b"node";
 
 /// Key of the group's id, 16 bytes. The record is missing until this node has learned the id.
 pub(crate) const GROUP: &[u8] = b"group";
 
-/// Key of the sorted ids of the group's initial members, 8 bytes big-endian each. The record exists only if the group
-/// started with several members.
+/// Key of the sorted ids of the group's initial members, 8 bytes big-endian each. The record exists
+/// only if the group started with several members.
 pub(crate) const FOUNDERS: &[u8] = b"founders";
 
-/// Key of the hash of the group's initial members, 32 bytes. The record is not written if this node started the group
-/// alone or joined it later.
+/// Key of the hash of the group's initial members, 32 bytes. The record is not written if this node
+/// started the group alone or joined it later.
 pub(crate) const FOUNDING_TAG: &[u8] = b"founding_tag";
 
-/// Key prefix of the records that mark a node as a known member of the group. The prefix is followed by the node id (8
-/// bytes big-endian). The value is empty.
+/// Key prefix of the records that mark a node as a known member of the group. The prefix is
+/// followed by the node id (8 bytes big-endian). The value is empty.
 pub(crate) const KNOWN_MEMBER: &[u8] = b"met/";
 
-/// Index and term of the first log position in a group with several initial members. No entry is stored at this index:
-/// it counts as already compacted. The leader therefore always sends a joining node a snapshot, from which that node
-/// learns the group's members.
+/// Index and term of the first log position in a group with several initial members. No entry is
+/// stored at this index: it counts as already compacted. The leader therefore always sends a
+/// joining node a snapshot, from which that node learns the group's members.
 pub(crate) const FOUNDING: (u64, u64) = (1, 1);
 
-/// Returns the group id in an entry's context, if any. The first leader replicates the id in the context of an entry
-/// without a payload.
+/// Returns the group id in an entry's context, if any. The first leader replicates the id in the
+/// context of an entry without a payload.
 pub(crate) fn group_of(entry: &Entry) -> Option<GroupId> {
     entry.context.as_slice().try_into().ok().map(GroupId)
 }
@@ -65,8 +67,8 @@ pub(crate) fn entry_key(index: u64) -> [u8; 8] {
     index.to_be_bytes()
 }
 
-/// The records of `log_state`. `hard_state`, `conf_state` and `base` are created in one batch, so they are all
-/// present or all missing.
+/// The records of `log_state`. `hard_state`, `conf_state` and `base` are created in one batch, so
+/// they are all present or all missing.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct StateRecords {
     pub hard_state: HardState,
@@ -75,8 +77,8 @@ pub(crate) struct StateRecords {
     pub conf_index: u64,
     pub node: Option<u64>,
     pub group: Option<GroupId>,
-    /// The ids of the group's initial members. Empty if the group started with a single node, or if this node joined
-    /// later.
+    /// The ids of the group's initial members. Empty if the group started with a single node, or if
+    /// this node joined later.
     pub founders: Vec<u64>,
     pub founding: Option<FoundingTag>,
 }
@@ -111,8 +113,8 @@ impl Source for Snapshot<'_> {
     }
 }
 
-/// Reads from an in-memory copy of the `log_state` column family, such as the records recovered from a damaged store.
-/// All other column families appear empty.
+/// Reads from an in-memory copy of the `log_state` column family, such as the records recovered
+/// from a damaged store. All other column families appear empty.
 impl Source for &FamilyContents {
     fn value(&self, family: &str, key: &[u8]) -> Result<Option<Vec<u8>>, ReadError> {
         Ok((family == STATE).then(|| self.get(key).cloned()).flatten())
@@ -214,8 +216,8 @@ pub(crate) fn member_record(node_id: u64) -> Batch {
     Batch::new().put(STATE, [KNOWN_MEMBER, &node_id.to_be_bytes()].concat(), [])
 }
 
-/// Returns whether `store` records node `node_id` as a known member of the group. Returns `false` on a read error; the
-/// store reports such errors itself.
+/// Returns whether `store` records node `node_id` as a known member of the group. Returns `false`
+/// on a read error; the store reports such errors itself.
 pub(crate) fn is_known_member(store: &Store, node_id: u64) -> bool {
     let key = [KNOWN_MEMBER, &node_id.to_be_bytes()].concat();
     store.get(STATE, key).is_ok_and(|value| value.is_some())
@@ -254,7 +256,8 @@ pub(crate) fn put_group(batch: &mut Batch, group: GroupId) {
     batch.add_put(STATE, GROUP, group.0);
 }
 
-/// Adds a write of `entry` to `batch`. Returns the number of bytes that the entry takes in the store.
+/// Adds a write of `entry` to `batch`. Returns the number of bytes that the entry takes in the
+/// store.
 pub(crate) fn put_entry(batch: &mut Batch, entry: &Entry) -> u32 {
     let value = entry.encode_to_vec();
     let bytes = u32::try_from(value.len()).unwrap_or(u32::MAX);

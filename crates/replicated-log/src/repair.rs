@@ -12,16 +12,17 @@ use crate::records::{
     KNOWN_MEMBER, NODE, entry_key,
 };
 
-/// If raft's hard state (term and vote) is lost, the repair adds this number to the highest term of the log entries.
-/// The repaired log must not reuse a term that agents may have seen already. The lost term can be only slightly higher
-/// than the terms of the entries, so this margin is enough.
+/// If raft's hard state (term and vote) is lost, the repair adds this number to the highest term of
+/// the log entries. The repaired log must not reuse a term that agents may have seen already. The
+/// lost term can be only slightly higher than the terms of the entries, so this margin is enough.
 const TERMS_SKIPPED: u64 = 1000;
 
-/// Repairs salvaged records of [`FAMILIES`](crate::FAMILIES) so that [`Log::start`](crate::Log::start) accepts
-/// them as a single-node log. An intact log is not changed.
+/// Repairs salvaged records of [`FAMILIES`](crate::FAMILIES) so that
+/// [`Log::start`](crate::Log::start) accepts them as a single-node log. An intact log is not
+/// changed.
 ///
-/// `applied` is the application's applied index; if it is unknown, all remaining entries are delivered again. Returns
-/// the applied index to start with and a description of each loss.
+/// `applied` is the application's applied index; if it is unknown, all remaining entries are
+/// delivered again. Returns the applied index to start with and a description of each loss.
 pub fn repair(
     state: &mut FamilyContents,
     entries: &mut FamilyContents,
@@ -40,8 +41,8 @@ pub fn repair(
         .or(base.as_ref().map(|base| base.index))
         .or(first.map(|first| first.saturating_sub(1)))
         .unwrap_or(0);
-    // Keep only an unbroken run of entries: the log must deliver entries without gaps, so the entries after a missing
-    // entry are unusable.
+    // Keep only an unbroken run of entries: the log must deliver entries without gaps, so the
+    // entries after a missing entry are unusable.
     let start = base.as_ref().map_or(applied, |base| base.index.min(applied));
     let mut kept: BTreeMap<u64, Entry> = contiguous_after(&intact, start);
     let mut base_index = start;
@@ -95,9 +96,9 @@ pub fn repair(
     (applied, losses)
 }
 
-/// Turns a member's log into the log of a new single-node group, which commits all its entries. Run [`repair`]
-/// first. The node will lead in a term above `term`, which must exceed any term that the old group may have
-/// reached.
+/// Turns a member's log into the log of a new single-node group, which commits all its entries. Run
+/// [`repair`] first. The node will lead in a term above `term`, which must exceed any term that the
+/// old group may have reached.
 pub fn force_new_group(
     state: &mut FamilyContents,
     entries: &FamilyContents,
@@ -113,13 +114,13 @@ pub fn force_new_group(
     put_single_node_group(state, node_id, hard_state, base, last);
 }
 
-/// Returns the records of a new single-node log without entries, which continues after entry `index` of term
-/// `index_term`. Use it for application state that already includes the entries up to `index`. The node will lead in a
-/// term above `term`.
+/// Returns the records of a new single-node log without entries, which continues after entry
+/// `index` of term `index_term`. Use it for application state that already includes the entries up
+/// to `index`. The node will lead in a term above `term`.
 pub fn begin_after(index: u64, index_term: u64, node_id: u64, term: u64) -> FamilyContents {
     let mut state = FamilyContents::new();
-    // `base` is the position after which the log continues. It must be at least index 1, because raft treats a snapshot
-    // at index 0 as empty.
+    // `base` is the position after which the log continues. It must be at least index 1, because
+    // raft treats a snapshot at index 0 as empty.
     let base = SnapshotMetadata {
         index: index.max(FOUNDING.0),
         term: index_term.max(FOUNDING.1),
@@ -132,8 +133,8 @@ pub fn begin_after(index: u64, index_term: u64, node_id: u64, term: u64) -> Fami
     state
 }
 
-/// Writes the records that make `node_id` the only member of a new group. The membership changes in log entries up to
-/// index `last` will be ignored when those entries are replayed.
+/// Writes the records that make `node_id` the only member of a new group. The membership changes in
+/// log entries up to index `last` will be ignored when those entries are replayed.
 fn put_single_node_group(
     state: &mut FamilyContents,
     node_id: u64,
@@ -149,8 +150,9 @@ fn put_single_node_group(
     let group = GroupId::random().0;
     state.insert(GROUP.to_vec(), group.to_vec());
     state.remove(FOUNDERS);
-    // Also replace the hash of the initial members (the founding tag). A former member that never learned the old group
-    // id presents that hash when it connects. With the old hash in place, this node would accept it.
+    // Also replace the hash of the initial members (the founding tag). A former member that never
+    // learned the old group id presents that hash when it connects. With the old hash in place,
+    // this node would accept it.
     state.insert(FOUNDING_TAG.to_vec(), [group, group].concat());
     state.retain(|key, _| !key.starts_with(KNOWN_MEMBER));
     state.insert(HARD_STATE.to_owned(), hard_state.encode_to_vec());
@@ -217,8 +219,8 @@ mod tests {
         Entry { index, term: 2, data: payload.into(), ..Entry::default() }
     }
 
-    /// Returns the records of node 2 of 3, with three committed entries: a payload, a new learner, and another
-    /// payload.
+    /// Returns the records of node 2 of 3, with three committed entries: a payload, a new learner,
+    /// and another payload.
     fn member_records() -> (FamilyContents, FamilyContents) {
         let dir = TempDir::new().expect("a directory");
         let state =
@@ -263,7 +265,8 @@ mod tests {
         assert_eq!((status.role, status.voters, status.learners), (Role::Leader, vec![2], vec![]));
     }
 
-    /// Starts node 2 from these records. Returns the delivered payloads, its term as leader, and its status.
+    /// Starts node 2 from these records. Returns the delivered payloads, its term as leader, and
+    /// its status.
     fn start_as_leader(
         state: FamilyContents,
         entries: FamilyContents,

@@ -1,8 +1,9 @@
 //! The interface for simulations: one node without the log's thread, clock or network.
 //!
-//! [`Node`] is raft with its storage, and the simulation executes its [`Effect`]s. [`send_state`] reads a
-//! snapshot, and a [`Spool`] receives it. [`on_step`] observes crash points, and [`check_promises`] validates
-//! outgoing messages. Requires the `simulation` feature, which release builds never enable.
+//! [`Node`] is raft with its storage, and the simulation executes its [`Effect`]s. [`send_state`]
+//! reads a snapshot, and a [`Spool`] receives it. [`on_step`] observes crash points, and
+//! [`check_promises`] validates outgoing messages. Requires the `simulation` feature, which release
+//! builds never enable.
 
 use mezzo_store::Store;
 use prost_raft::Message as _;
@@ -38,8 +39,8 @@ pub enum PromiseError {
     Broken(Box<Message>),
 }
 
-/// Checks that the sender has persisted the state that a raft message claims: its term, its vote and the entries that
-/// it acknowledges.
+/// Checks that the sender has persisted the state that a raft message claims: its term, its vote
+/// and the entries that it acknowledges.
 ///
 /// # Errors
 /// The store lacks the term, the vote or the entries, or cannot be read.
@@ -51,12 +52,13 @@ pub fn check_promises(store: &Store, message: &[u8]) -> Result<(), PromiseError>
     Ok(())
 }
 
-/// Returns whether the sender's `store` contains the term, vote and entries that `message` claims. Reads only the
-/// records that this message needs, because simulations check millions of messages.
+/// Returns whether the sender's `store` contains the term, vote and entries that `message` claims.
+/// Reads only the records that this message needs, because simulations check millions of messages.
 fn is_persisted(store: &Store, message: &Message) -> Result<bool, RecordError> {
     let kind = message.get_msg_type();
     if matches!(kind, MessageType::MsgRequestPreVote | MessageType::MsgRequestPreVoteResponse) {
-        // Nothing to check: a pre-vote message carries the term of a future election, which is never persisted.
+        // Nothing to check: a pre-vote message carries the term of a future election, which is
+        // never persisted.
         return Ok(true);
     }
     let HardState { term, vote, .. } = load(store, HARD_STATE)?.unwrap_or_default();
@@ -74,9 +76,9 @@ fn is_persisted(store: &Store, message: &Message) -> Result<bool, RecordError> {
         MessageType::MsgAppendResponse => {
             let base = load::<SnapshotMetadata>(store, BASE)?.unwrap_or_default();
             let members = load::<ConfState>(store, CONF_STATE)?.unwrap_or_default();
-            // The acknowledged entry is not in the store. That is correct in two cases: the entry was compacted, or the
-            // node is still waiting for its first snapshot. Such a node has an empty member list, and its response
-            // acknowledges no entries.
+            // The acknowledged entry is not in the store. That is correct in two cases: the entry
+            // was compacted, or the node is still waiting for its first snapshot. Such a node has
+            // an empty member list, and its response acknowledges no entries.
             has_term && message.index <= base.index || members.voters.is_empty()
         }
         _ => has_term,

@@ -9,8 +9,9 @@ use crate::error::StateError;
 use crate::frame::{self, Checksum, FRAME_BYTES, Header, MAX_KEY_BYTES};
 use crate::records::{self, FOUNDING, RecordError};
 
-/// Passes the frames of a snapshot to `sink`, from one consistent view of the store. `sink` may block to apply
-/// backpressure. The snapshot has the store's current state, which may be newer than raft requested.
+/// Passes the frames of a snapshot to `sink`, from one consistent view of the store. `sink` may
+/// block to apply backpressure. The snapshot has the store's current state, which may be newer than
+/// raft requested.
 ///
 /// # Errors
 /// Reading fails, or `sink` returns an error.
@@ -26,7 +27,8 @@ pub fn send_state(
     let group = log_state.group.ok_or_else(|| inconsistent("the raft group has no id yet"))?;
     let (family, key) = state.applied;
     let applied = records::load_u64(&view, family, key)?.unwrap_or(0);
-    // The first log entry (index 1) never holds an application payload, so it always counts as applied.
+    // The first log entry (index 1) never holds an application payload, so it always counts as
+    // applied.
     let index = applied.max(FOUNDING.0);
     let term = if index == log_state.base.index {
         log_state.base.term
@@ -38,8 +40,8 @@ pub fn send_state(
             })?
             .term
     };
-    // Omit empty column families from the end of the list. A node of an older release may not know the newest families,
-    // and would reject a snapshot that names them.
+    // Omit empty column families from the end of the list. A node of an older release may not know
+    // the newest families, and would reject a snapshot that names them.
     let mut families = state.families.as_slice();
     while let Some((last, before)) = families.split_last()
         && view.scan(last, b"").next().is_none()

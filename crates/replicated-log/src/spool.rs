@@ -14,24 +14,26 @@ use crate::fault::step;
 use crate::frame::{self, Checksum, Frame, Header, MAX_FRAME_BYTES, damaged};
 use crate::records::FOUNDING;
 
-/// Name of the temporary file in the store's directory. It is unlinked right after creation, so it never
-/// outlives the process.
+/// Name of the temporary file in the store's directory. It is unlinked right after creation, so it
+/// never outlives the process.
 const FILE: &str = "arriving-state";
 
-/// Sanity limit for a received snapshot: the maximum number of log entries by which its last membership change may be
-/// ahead of its last applied entry. The change can be ahead because the log applies membership changes as soon as they
-/// are committed, while the application may still be applying earlier entries.
+/// Sanity limit for a received snapshot: the maximum number of log entries by which its last
+/// membership change may be ahead of its last applied entry. The change can be ahead because the
+/// log applies membership changes as soon as they are committed, while the application may still be
+/// applying earlier entries.
 const ENTRIES_AHEAD_MAX: u64 = 1 << 32;
 
-/// An incoming snapshot, buffered in a temporary file. Dropping the `Spool` frees the file's disk space.
+/// An incoming snapshot, buffered in a temporary file. Dropping the `Spool` frees the file's disk
+/// space.
 #[derive(Debug)]
 pub struct Spool {
     path: PathBuf,
     file: BufWriter<File>,
     header: Header,
     families: Vec<&'static str>,
-    /// The running checksum as it was after the snapshot's header frame. When the file is read back, the checksum of
-    /// the remaining frames is computed again from this value.
+    /// The running checksum as it was after the snapshot's header frame. When the file is read
+    /// back, the checksum of the remaining frames is computed again from this value.
     header_checksum: Checksum,
     checksum: Checksum,
     bytes: u64,
@@ -53,8 +55,8 @@ impl Spool {
             return Err(damaged("the first frame is not a header"));
         };
         let StateFamilies { families, .. } = config.state.clone().ok_or(StateError::NoFamilies)?;
-        // The sender's column families must be a prefix of this node's families. A sender of an older release may lack
-        // the newest families, which then count as empty.
+        // The sender's column families must be a prefix of this node's families. A sender of an
+        // older release may lack the newest families, which then count as empty.
         let is_compatible = families.len() >= header.families.len()
             && header
                 .families
@@ -153,8 +155,8 @@ impl Spool {
         &self.header
     }
 
-    /// Returns a batch that replaces the application's column families with the snapshot, and verifies the checksum
-    /// again. The application must have stopped writing.
+    /// Returns a batch that replaces the application's column families with the snapshot, and
+    /// verifies the checksum again. The application must have stopped writing.
     pub fn read(&self, store: &Store) -> Result<Batch, StateError> {
         if !self.is_complete {
             return Err(damaged("the snapshot's end frame is missing"));
@@ -318,8 +320,8 @@ mod tests {
         let batch = records
             .iter()
             .fold(Batch::new(), |batch, (key, value)| batch.put(STATE, *key, value.as_slice()));
-        // Sync, so that the batch is readable on return: the store may delay an unsynced write while the disk is
-        // busy.
+        // Sync, so that the batch is readable on return: the store may delay an unsynced write
+        // while the disk is busy.
         store.write_and_sync(batch).expect("writes");
         let frames = frames(&store, &config).expect("reads");
         assert!(frames.iter().all(|frame| frame.len() <= MAX_FRAME_BYTES));
@@ -351,8 +353,8 @@ mod tests {
         newer.state.as_mut().expect("known").families.push(NEWER_FAMILY);
         let put = |family| store.write_and_sync(Batch::new().put(family, "a", "1"));
         put(STATE).expect("writes");
-        // The column family that only the newer release has is still empty, so a node of the older release accepts the
-        // snapshot.
+        // The column family that only the newer release has is still empty, so a node of the older
+        // release accepts the snapshot.
         let sent = frames(&store, &newer).expect("reads");
         assert!(Spool::begin(&store, &older, None, &sent[0]).is_ok());
 

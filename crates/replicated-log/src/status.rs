@@ -10,7 +10,8 @@ pub enum Role {
     Follower,
     /// Asks for votes.
     Candidate,
-    /// Has won the election. [`Status::leading`] is set only later, once the node has committed an entry in its term.
+    /// Has won the election. [`Status::leading`] is set only later, once the node has committed an
+    /// entry in its term.
     Leader,
     /// Replicates the leader's log without voting.
     Learner,
@@ -47,15 +48,16 @@ pub struct Status {
     pub term: u64,
     /// The leader that the node knows of in that term.
     pub leader: Option<u64>,
-    /// The term in which this node leads. `None` if it is not the leader, or has not yet committed an entry in its
-    /// term.
+    /// The term in which this node leads. `None` if it is not the leader, or has not yet committed
+    /// an entry in its term.
     pub leading: Option<u64>,
     pub group: Option<GroupId>,
     pub voters: Vec<u64>,
     pub learners: Vec<u64>,
     /// The other members, sorted by id; empty unless this node is the leader.
     pub peers: Vec<Peer>,
-    /// Indexes of the first and last retained entries. In an empty log, `last_index + 1 == first_index`.
+    /// Indexes of the first and last retained entries. In an empty log,
+    /// `last_index + 1 == first_index`.
     pub first_index: u64,
     pub last_index: u64,
     pub commit_index: u64,

@@ -1,7 +1,9 @@
-//! Implements raft's `Storage` on the store. All changes to a running log's entries and raft state go through here.
+//! Implements raft's `Storage` on the store. All changes to a running log's entries and raft state
+//! go through here.
 //!
 //! Three rules make it crash-safe:
-//! 1. The entries and hard state of one raft `Ready` go into one batch, as do all changes of a compaction.
+//! 1. The entries and hard state of one raft `Ready` go into one batch, as do all changes of a
+//!    compaction.
 //! 2. Batches keep their order.
 //! 3. After a crash the commit index and the applied index can each be too low, but never too high.
 //!    [`LogStorage::open`] raises the commit index to the highest index proven committed.
@@ -22,30 +24,33 @@ pub(crate) struct LogStorage {
     store: Store,
     hard_state: HardState,
     conf_state: ConfState,
-    /// Index of the log entry whose membership change was last applied to `conf_state`, the member list.
+    /// Index of the log entry whose membership change was last applied to `conf_state`, the member
+    /// list.
     conf_index: u64,
     group: Option<GroupId>,
     founding_tag: Option<FoundingTag>,
     /// Metadata of the last compacted entry; see [`records`].
     base: SnapshotMetadata,
-    /// Stored size in bytes of each entry, starting at index `base.index + 1`. The number of sizes determines the index
-    /// of the last entry.
+    /// Stored size in bytes of each entry, starting at index `base.index + 1`. The number of sizes
+    /// determines the index of the last entry.
     sizes: VecDeque<u32>,
     /// Sum of `sizes`.
     bytes: u64,
     tail: Tail,
-    /// The first index and the term of each run of entries with the same term, in log order. Empty if and only if
-    /// there are no entries.
+    /// The first index and the term of each run of entries with the same term, in log order. Empty
+    /// if and only if there are no entries.
     terms: VecDeque<(u64, u64)>,
-    /// The column families that hold the application's state. Without them the log cannot send or install snapshots.
+    /// The column families that hold the application's state. Without them the log cannot send or
+    /// install snapshots.
     state: Option<StateFamilies>,
-    /// The state of outgoing snapshot transfers. It adds a backoff when raft asks to send a node a snapshot again.
+    /// The state of outgoing snapshot transfers. It adds a backoff when raft asks to send a node a
+    /// snapshot again.
     pub transfers: Transfers,
 }
 
 impl LogStorage {
-    /// Opens or creates a node's log. `applied` is the last entry that the state machine has applied to the
-    /// same store.
+    /// Opens or creates a node's log. `applied` is the last entry that the state machine has
+    /// applied to the same store.
     pub fn open(store: Store, config: &Config, applied: u64) -> Result<Self, StartError> {
         config.check()?;
         let state = match records::load_state(&store)? {
@@ -105,9 +110,11 @@ impl LogStorage {
                     .to_owned(),
             ));
         }
-        // Applied and compacted entries must have been committed, so raise the commit index to cover them.
+        // Applied and compacted entries must have been committed, so raise the commit index to
+        // cover them.
         storage.hard_state.commit = storage.hard_state.commit.max(applied).max(storage.base.index);
-        // Releases that supported only single-node groups stored neither a node id nor a group id, so add both now.
+        // Releases that supported only single-node groups stored neither a node id nor a group id,
+        // so add both now.
         if state.node.is_none() {
             let group = config.group_if_founded;
             let mut batch = Batch::new();
@@ -120,8 +127,8 @@ impl LogStorage {
         Ok(storage)
     }
 
-    /// Updates the stored hash of the initial members (the founding tag) from `config`. This lets an operator correct
-    /// the bootstrap configuration while the log is empty.
+    /// Updates the stored hash of the initial members (the founding tag) from `config`. This lets
+    /// an operator correct the bootstrap configuration while the log is empty.
     fn update_founding_tag(&mut self, config: &Config) -> Result<(), StartError> {
         let founding_tag = config.founding_tag();
         if self.group.is_some() || self.last() > FOUNDING.0 || founding_tag == self.founding_tag {
@@ -136,8 +143,9 @@ impl LogStorage {
         Ok(())
     }
 
-    /// Returns the applied index to use: `applied`, but at least 1 if the log is not empty. The first log entry
-    /// (index 1) never holds an application payload, so it always counts as applied.
+    /// Returns the applied index to use: `applied`, but at least 1 if the log is not empty. The
+    /// first log entry (index 1) never holds an application payload, so it always counts as
+    /// applied.
     pub fn effective_applied(&self, applied: u64) -> u64 {
         applied.max(FOUNDING.0.min(self.last()))
     }
@@ -219,9 +227,9 @@ impl LogStorage {
         self.store.write_unsynced(batch)
     }
 
-    /// Stores the member list that results from the membership change in log entry `index`. That entry must be
-    /// committed and durable. The list is synced to disk together with the commit index, because a node must never act
-    /// on a membership that a crash could undo.
+    /// Stores the member list that results from the membership change in log entry `index`. That
+    /// entry must be committed and durable. The list is synced to disk together with the commit
+    /// index, because a node must never act on a membership that a crash could undo.
     pub fn set_members(&mut self, members: ConfState, index: u64) -> Result<(), WriteError> {
         assert!(
             index > self.conf_index && index <= self.last(),
@@ -241,7 +249,8 @@ impl LogStorage {
         self.store.write_and_sync(batch)
     }
 
-    /// Stores the group's id and syncs it to disk. Call this when the log entry that contains the id is committed.
+    /// Stores the group's id and syncs it to disk. Call this when the log entry that contains the
+    /// id is committed.
     pub fn set_group(&mut self, group: GroupId) -> Result<(), WriteError> {
         self.group = Some(group);
         let mut batch = Batch::new();
@@ -249,9 +258,10 @@ impl LogStorage {
         self.store.write_and_sync(batch)
     }
 
-    /// Installs a received snapshot. `state` is a batch that replaces the contents of the application's column
-    /// families. Raft's hard state, the member list and the log's new start go into the same synced batch, because raft
-    /// 0.7 could not restart if a crash left only some of them updated.
+    /// Installs a received snapshot. `state` is a batch that replaces the contents of the
+    /// application's column families. Raft's hard state, the member list and the log's new start go
+    /// into the same synced batch, because raft 0.7 could not restart if a crash left only some of
+    /// them updated.
     pub fn install(
         &mut self,
         base: SnapshotMetadata,
@@ -267,8 +277,9 @@ impl LogStorage {
         }
         self.hard_state.commit = self.hard_state.commit.max(base.index);
         self.conf_state = base.conf_state.clone().unwrap_or_default();
-        // The snapshot's member list may include a membership change from after the snapshot's last entry. The leader
-        // still sends the log entry with that change later. `conf_index` makes this node skip that entry.
+        // The snapshot's member list may include a membership change from after the snapshot's last
+        // entry. The leader still sends the log entry with that change later. `conf_index` makes
+        // this node skip that entry.
         self.conf_index = conf_index;
         self.group = Some(group);
         self.base = base;
@@ -289,7 +300,8 @@ impl LogStorage {
         self.store.write_and_sync(batch)
     }
 
-    /// Returns the index up to which entries must be dropped so that the rest take at most `max_bytes`.
+    /// Returns the index up to which entries must be dropped so that the rest take at most
+    /// `max_bytes`.
     pub fn compaction_index(&self, max_bytes: u64) -> u64 {
         let mut left = self.bytes;
         let mut index = self.base.index;
@@ -323,8 +335,8 @@ impl LogStorage {
         }
     }
 
-    /// Drops the applied entries up to and including `index`. Does not sync: after a power loss the entries
-    /// reappear and are dropped again later.
+    /// Drops the applied entries up to and including `index`. Does not sync: after a power loss the
+    /// entries reappear and are dropped again later.
     pub fn compact(&mut self, index: u64) -> Result<(), WriteError> {
         assert!(
             index <= self.last() && index <= self.hard_state.commit,
@@ -338,8 +350,8 @@ impl LogStorage {
         let dropped = (index - self.base.index) as usize;
         self.bytes -= self.sizes.drain(..dropped).map(u64::from).sum::<u64>();
         self.tail.drop_to(index);
-        // `terms` holds the first index of each term. Drop the terms whose entries were all compacted, and make the
-        // first remaining term start at the first retained entry.
+        // `terms` holds the first index of each term. Drop the terms whose entries were all
+        // compacted, and make the first remaining term start at the first retained entry.
         while self.terms.get(1).is_some_and(|(start, _)| *start <= index + 1) {
             self.terms.pop_front();
         }
@@ -403,8 +415,8 @@ impl LogStorage {
     }
 }
 
-/// Creates a new log in `store`. Depending on `config.founders`, this node is the only member, one of several initial
-/// members, or a node that will join an existing group.
+/// Creates a new log in `store`. Depending on `config.founders`, this node is the only member, one
+/// of several initial members, or a node that will join an existing group.
 fn create(
     store: &Store,
     config: &Config,
@@ -418,8 +430,8 @@ fn create(
     let founders = if voters.len() > 1 { voters.clone() } else { Vec::new() };
     let conf_state = ConfState { voters, ..ConfState::default() };
     let (index, term) = if config.founders.len() > 1 { FOUNDING } else { (0, 0) };
-    // The only member of a new group uses its configured group id. If the group has several initial members, the id
-    // stays unset until the first leader proposes it.
+    // The only member of a new group uses its configured group id. If the group has several initial
+    // members, the id stays unset until the first leader proposes it.
     let group = (config.founders == [config.node_id]).then_some(config.group_if_founded);
     let state = records::StateRecords {
         hard_state: HardState { term, vote: raft::INVALID_ID, commit: index },
@@ -453,8 +465,9 @@ fn create(
 fn check_node(state: &records::StateRecords, config: &Config) -> Result<(), StartError> {
     let node_id = config.node_id;
     let voters = &state.conf_state.voters;
-    // If the configuration names several initial members, they must be the members that the log was created with. The
-    // node would otherwise start a new group, and mistake its old entries for entries of that group's leader.
+    // If the configuration names several initial members, they must be the members that the log was
+    // created with. The node would otherwise start a new group, and mistake its old entries for
+    // entries of that group's leader.
     let mut founders = config.founders.clone();
     founders.sort_unstable();
     if founders.len() > 1 && founders != state.founders {
@@ -558,8 +571,9 @@ impl Storage for LogStorage {
         Ok(self.last())
     }
 
-    /// Called by raft for a peer that needs compacted entries. Returns only the snapshot's metadata. The snapshot's
-    /// data is read later and sent separately (see [`crate::source`]), so the data may be newer than this metadata.
+    /// Called by raft for a peer that needs compacted entries. Returns only the snapshot's
+    /// metadata. The snapshot's data is read later and sent separately (see [`crate::source`]), so
+    /// the data may be newer than this metadata.
     fn snapshot(&self, request_index: u64, to: u64) -> raft::Result<Snapshot> {
         let unavailable = raft::Error::Store(StorageError::SnapshotTemporarilyUnavailable);
         if !self.transfers.is_due(to, self.hard_state.term) {
@@ -570,9 +584,9 @@ impl Storage for LogStorage {
         };
         let index =
             self.effective_applied(records::load_u64(&self.store, family, key)?.unwrap_or(0));
-        // The applied index that was just read can be lower than the start of the log. That happens if the entries were
-        // compacted while the application's last write is still buffered in memory. Report the snapshot as unavailable,
-        // so that raft retries later.
+        // The applied index that was just read can be lower than the start of the log. That happens
+        // if the entries were compacted while the application's last write is still buffered in
+        // memory. Report the snapshot as unavailable, so that raft retries later.
         let is_in_log = (self.base.index..=self.hard_state.commit).contains(&index);
         if index < request_index || index == 0 || !is_in_log {
             return Err(unavailable);

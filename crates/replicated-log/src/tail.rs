@@ -1,12 +1,12 @@
-//! A cache of the newest log entries. Raft reads an entry again soon after appending it, to deliver it to the
-//! application and to send it to followers.
+//! A cache of the newest log entries. Raft reads an entry again soon after appending it, to deliver
+//! it to the application and to send it to followers.
 
 use std::collections::VecDeque;
 
 use raft::eraftpb::Entry;
 
-/// Maximum size of the cache of recent log entries, in encoded bytes. This is twice the maximum size of the proposals
-/// that the log's thread writes in one batch.
+/// Maximum size of the cache of recent log entries, in encoded bytes. This is twice the maximum
+/// size of the proposals that the log's thread writes in one batch.
 const TAIL_BYTES: u64 = 8 << 20;
 
 /// The newest entries of the log, without gaps.
@@ -57,7 +57,8 @@ impl Tail {
         *self = Self::default();
     }
 
-    /// Returns the entries `low..high` up to `limit` bytes, but at least one. Returns `None` on a cache miss.
+    /// Returns the entries `low..high` up to `limit` bytes, but at least one. Returns `None` on a
+    /// cache miss.
     pub fn entries(&self, low: u64, high: u64, limit: u64) -> Option<Vec<Entry>> {
         let skipped = low.checked_sub(self.first()?)? as usize;
         let mut total_bytes = 0_u64;

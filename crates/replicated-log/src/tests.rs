@@ -1,4 +1,5 @@
-//! Tests of the log through the interface that an application uses, with crashes at every possible point.
+//! Tests of the log through the interface that an application uses, with crashes at every possible
+//! point.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -19,7 +20,8 @@ fn open(dir: &Path) -> Store {
     Store::open(dir, &Layout::new("test", 1, FAMILIES.into_iter().chain([MACHINE]))).expect("opens")
 }
 
-/// A test state machine that stores each payload and the applied index in one batch, as a master does.
+/// A test state machine that stores each payload and the applied index in one batch, as a master
+/// does.
 struct Machine {
     store: Store,
     node: Node,
@@ -134,7 +136,8 @@ fn queued_proposals_share_one_sync() {
     }
     machine.drive();
     assert_eq!(machine.store.counts().synced_writes - before, 1);
-    // A slow disk can hold back the machine's own writes, so count the events instead of the stored payloads.
+    // A slow disk can hold back the machine's own writes, so count the events instead of the stored
+    // payloads.
     assert_eq!(machine.events.iter().filter(|event| event.contains("is payload")).count(), 10_000);
 }
 
@@ -149,8 +152,8 @@ fn restart_replays_unapplied_entries_then_leads_in_new_term() {
     drop(machine);
 
     let machine = Machine::start(dir.path(), u64::MAX);
-    // A token is the id that a proposer gives its proposal. Tokens are not persisted, so the entries that are replayed
-    // after a restart have the token `None`.
+    // A token is the id that a proposer gives its proposal. Tokens are not persisted, so the
+    // entries that are replayed after a restart have the token `None`.
     assert_eq!(
         machine.events,
         ["4 in 1 is payload 2 of None", "5 in 1 is payload 3 of None", "leader in 2"]
@@ -188,8 +191,8 @@ fn new_leader_overwrites_uncommitted_entries() {
         .step(None, &append.encode_to_vec(), &mut |_| {})
         .expect("raft should accept the message");
     machine.drive();
-    // Node 2 has committed an entry of term 5 at index 2. This node's two proposals are from an earlier term and can no
-    // longer be committed, so both are dropped.
+    // Node 2 has committed an entry of term 5 at index 2. This node's two proposals are from an
+    // earlier term and can no longer be committed, so both are dropped.
     let lines = [
         "not leader but Some(2)",
         "dropped 1: Overwritten",
@@ -227,8 +230,8 @@ fn compaction_bounds_log_but_keeps_unapplied_entries() {
     assert_eq!(machine.node.status().retained_bytes, 0);
     drop(machine);
 
-    // Restart with a fully compacted log. No entries are left to deliver again, so the only event says that this node
-    // leads in term 2.
+    // Restart with a fully compacted log. No entries are left to deliver again, so the only event
+    // says that this node leads in term 2.
     let mut machine = Machine::start(dir.path(), 1000);
     assert_eq!(machine.events, ["leader in 2"]);
     machine.propose(600);
@@ -237,7 +240,8 @@ fn compaction_bounds_log_but_keeps_unapplied_entries() {
     assert_eq!(machine.payloads(), expected(0..601));
 }
 
-/// Copies a store as `kill -9` leaves it. Cuts `lost` bytes off the write-ahead log to simulate a power loss.
+/// Copies a store as `kill -9` leaves it. Cuts `lost` bytes off the write-ahead log to simulate a
+/// power loss.
 fn after_crash(from: &Path, lost: u64) -> TempDir {
     let copy = TempDir::new().expect("a directory");
     crashed_copy(from, copy.path(), lost).expect("copies");
@@ -253,8 +257,8 @@ fn log_length(dir: &Path) -> u64 {
 fn a_crash_after_any_step_loses_nothing_that_was_delivered() {
     let dir = TempDir::new().expect("a directory");
     let mut machine = Machine::start(dir.path(), 150);
-    // Each round proposes and delivers one entry. `delivered` counts the entries of earlier rounds, and also serves as
-    // the id (token) of this round's proposal.
+    // Each round proposes and delivers one entry. `delivered` counts the entries of earlier rounds,
+    // and also serves as the id (token) of this round's proposal.
     for delivered in 0..12 {
         machine.propose(delivered);
         let proposed = after_crash(dir.path(), 0);
@@ -290,8 +294,8 @@ fn a_power_loss_at_any_byte_leaves_a_log_that_starts() {
     let mut seen = std::collections::BTreeSet::new();
     for lost in (0..length).step_by(17) {
         let copy = after_crash(dir.path(), lost);
-        // If the truncation of the write-ahead log also removes the store's format marker, the store looks as if its
-        // creation was interrupted. The node then starts with a new log.
+        // If the truncation of the write-ahead log also removes the store's format marker, the
+        // store looks as if its creation was interrupted. The node then starts with a new log.
         let machine = Machine::start(copy.path(), 100);
         machine.node.check_invariants();
         let payloads = machine.payloads();
@@ -397,8 +401,8 @@ fn rejects_invalid_founder_configuration() {
     drop(Node::open(open(dir.path()), &config(1), 0).expect("the node should start"));
     let error = Node::open(open(dir.path()), &config(2), 0).map(drop).expect_err("must not start");
     assert!(error.to_string().contains("belongs to node 1, not to node 2"), "{error}");
-    // A node with an existing single-node log cannot be an initial member of a larger group, because it would mistake
-    // its old entries for entries of that group's leader.
+    // A node with an existing single-node log cannot be an initial member of a larger group,
+    // because it would mistake its old entries for entries of that group's leader.
     let dir = TempDir::new().expect("a directory");
     let alone = Config { founders: vec![1], ..config(1) };
     drop(Node::open(open(dir.path()), &alone, 0).expect("the node should start"));
@@ -545,8 +549,8 @@ fn read_until_committed(events: &mut crate::Events, token: u64) -> Vec<Option<u6
     }
 }
 
-/// Stops the log and reads its remaining events. When the event stream ends, the log's thread has dropped its store
-/// handle, so the store can be reopened.
+/// Stops the log and reads its remaining events. When the event stream ends, the log's thread has
+/// dropped its store handle, so the store can be reopened.
 fn finish(log: Log, mut events: crate::Events) {
     drop(log);
     while let Some(event) = events.blocking_recv() {
@@ -565,8 +569,9 @@ fn thread_batches_queued_proposals() {
     assert_eq!(read_until_committed(&mut events, 5999).len(), 6000);
     finish(log, events);
 
-    // Restart the log. It delivers the 6000 entries again, which overfills the event channel and blocks the log's
-    // thread until the test reads events. The new proposals therefore pile up in the queue.
+    // Restart the log. It delivers the 6000 entries again, which overfills the event channel and
+    // blocks the log's thread until the test reads events. The new proposals therefore pile up in
+    // the queue.
     let before = store.counts().synced_writes;
     let (log, mut events) = Log::start(store.clone(), &Config::new(1), 0).expect("starts");
     for token in 0..10_000 {
@@ -578,7 +583,8 @@ fn thread_batches_queued_proposals() {
         tokens.into_iter().eq(replayed.chain((0..10_000).map(Some))),
         "every entry should be delivered once, in order"
     );
-    // The restarted log synced twice: once to store its new raft term, and once for all 10,000 proposals together.
+    // The restarted log synced twice: once to store its new raft term, and once for all 10,000
+    // proposals together.
     assert_eq!(store.counts().synced_writes - before, 2);
     assert_eq!(log.status().leading, Some(2));
     finish(log, events);
@@ -597,14 +603,15 @@ fn log_stops_when_last_handle_or_receiver_is_dropped() {
     finish(other, events);
     drop(open(dir.path()));
 
-    // Dropping the event receiver also stops the log. The log's thread notices this only when a proposal wakes it.
+    // Dropping the event receiver also stops the log. The log's thread notices this only when a
+    // proposal wakes it.
     let store = open(dir.path());
     std::mem::forget(store.clone()); // A thread that closes RocksDB while the process exits would abort it.
     let (log, events) = Log::start(store, &Config::new(1), 0).expect("starts");
     drop(events);
     let deadline = std::time::Instant::now() + std::time::Duration::from_secs(30);
-    // Wait for `Stopped` and ignore other results: proposals may succeed, or find the queue full, until the log notices
-    // that the event receiver is gone.
+    // Wait for `Stopped` and ignore other results: proposals may succeed, or find the queue full,
+    // until the log notices that the event receiver is gone.
     while log.propose(3, b"z".to_vec()) != Err(crate::ProposeError::Stopped) {
         assert!(
             std::time::Instant::now() < deadline,

@@ -1,7 +1,7 @@
 //! Tracks a leader's outgoing snapshot transfers.
 //!
-//! A transfer that is rejected, interrupted or not installed is retried with exponential backoff. Raft alone
-//! would retry at every heartbeat.
+//! A transfer that is rejected, interrupted or not installed is retried with exponential backoff.
+//! Raft alone would retry at every heartbeat.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,17 +10,17 @@ const MAX_BACKOFF_TIMEOUTS: u64 = 16;
 
 #[derive(Debug)]
 pub(crate) struct Transfers {
-    /// The raft term in which the tracked snapshot transfers were started. All transfers and their backoff are
-    /// forgotten when a new term begins.
+    /// The raft term in which the tracked snapshot transfers were started. All transfers and their
+    /// backoff are forgotten when a new term begins.
     term: u64,
-    /// Recipients of running transfers. Raft must be told when each transfer ends, even if the recipient has caught
-    /// up meanwhile, because raft sends the recipient no entries until then.
+    /// Recipients of running transfers. Raft must be told when each transfer ends, even if the
+    /// recipient has caught up meanwhile, because raft sends the recipient no entries until then.
     running: BTreeSet<u64>,
-    /// For each recipient, the log index that its snapshot covers at least. A recipient is removed from the map once it
-    /// has acknowledged the entries up to that index.
+    /// For each recipient, the log index that its snapshot covers at least. A recipient is removed
+    /// from the map once it has acknowledged the entries up to that index.
     unacknowledged: BTreeMap<u64, u64>,
-    /// Retry state by recipient: the number of snapshot transfers attempted, and the earliest tick for the next
-    /// attempt.
+    /// Retry state by recipient: the number of snapshot transfers attempted, and the earliest tick
+    /// for the next attempt.
     retries: BTreeMap<u64, (u32, u64)>,
     ticks: u64,
     first_wait_ticks: u64,
@@ -44,14 +44,14 @@ impl Transfers {
         self.ticks += 1;
     }
 
-    /// Returns whether this node, as leader in `term`, may start a snapshot transfer to node `to`. Returns `false`
-    /// during the backoff after an earlier attempt.
+    /// Returns whether this node, as leader in `term`, may start a snapshot transfer to node `to`.
+    /// Returns `false` during the backoff after an earlier attempt.
     pub fn is_due(&self, to: u64, term: u64) -> bool {
         self.term != term || self.retries.get(&to).is_none_or(|(_, due)| *due <= self.ticks)
     }
 
-    /// Records that this node, as leader in `term`, starts sending a snapshot to node `to`. The snapshot covers the log
-    /// at least up to `index`.
+    /// Records that this node, as leader in `term`, starts sending a snapshot to node `to`. The
+    /// snapshot covers the log at least up to `index`.
     pub fn begin(&mut self, to: u64, term: u64, index: u64) {
         if self.term != term {
             self.term = term;
@@ -67,12 +67,12 @@ impl Transfers {
         *due = self.ticks + wait.min(self.longest_wait_ticks);
     }
 
-    /// Records that the snapshot transfer to node `to`, started in `term`, has ended. `is_complete` is true if
-    /// the whole snapshot was sent. In that case the log entries after the snapshot stay protected from
-    /// compaction until the recipient acknowledges the snapshot.
+    /// Records that the snapshot transfer to node `to`, started in `term`, has ended. `is_complete`
+    /// is true if the whole snapshot was sent. In that case the log entries after the snapshot stay
+    /// protected from compaction until the recipient acknowledges the snapshot.
     ///
-    /// Returns `false` if the end was already recorded, or if the transfer is from an earlier term. The caller must
-    /// then not report the end to raft.
+    /// Returns `false` if the end was already recorded, or if the transfer is from an earlier term.
+    /// The caller must then not report the end to raft.
     pub fn end(&mut self, to: u64, term: u64, is_complete: bool) -> bool {
         if self.term != term || !self.running.remove(&to) {
             return false;
@@ -91,8 +91,8 @@ impl Transfers {
         }
     }
 
-    /// Forgets the snapshot transfers to nodes that are no longer members. Forgets all transfers if they were started
-    /// in a term other than `term`.
+    /// Forgets the snapshot transfers to nodes that are no longer members. Forgets all transfers if
+    /// they were started in a term other than `term`.
     pub fn retain(&mut self, term: u64, is_member: impl Fn(u64) -> bool) {
         let is_same_term = self.term == term;
         self.running.retain(|to| is_same_term && is_member(*to));
@@ -100,8 +100,8 @@ impl Transfers {
         self.retries.retain(|to, _| is_same_term && is_member(*to));
     }
 
-    /// Returns the lowest log index of any snapshot that its recipient has not acknowledged yet. The entries after that
-    /// index must not be compacted, because the recipient needs them next.
+    /// Returns the lowest log index of any snapshot that its recipient has not acknowledged yet.
+    /// The entries after that index must not be compacted, because the recipient needs them next.
     pub fn lowest_needed_index(&self) -> Option<u64> {
         self.unacknowledged.values().min().copied()
     }
@@ -130,8 +130,8 @@ mod tests {
             waits.push(wait(&mut transfers));
         }
         assert_eq!(waits, [2, 4, 8, 16, 32, 64, 128, 160, 160, 160]);
-        // A snapshot that was sent in full still delays the next transfer, until the recipient acknowledges the
-        // snapshot's last index.
+        // A snapshot that was sent in full still delays the next transfer, until the recipient
+        // acknowledges the snapshot's last index.
         transfers.begin(2, 7, 40);
         assert!(transfers.end(2, 7, true));
         assert!(!transfers.is_due(2, 7) && transfers.lowest_needed_index() == Some(40));
@@ -139,8 +139,8 @@ mod tests {
         assert!(!transfers.is_due(2, 7));
         transfers.note_matched(2, 40);
         assert!(transfers.is_due(2, 7) && transfers.lowest_needed_index().is_none());
-        // Even if the recipient has caught up during the transfer, `end` returns true, so that the caller reports the
-        // end of the transfer to raft.
+        // Even if the recipient has caught up during the transfer, `end` returns true, so that the
+        // caller reports the end of the transfer to raft.
         transfers.begin(2, 7, 45);
         transfers.note_matched(2, 45);
         assert!(transfers.end(2, 7, true) && !transfers.end(2, 7, true));

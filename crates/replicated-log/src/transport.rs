@@ -16,8 +16,8 @@ use crate::records;
 use crate::spool::Spool;
 use crate::status::{Leadership, Status};
 
-/// Maximum number of nodes whose metadata ([`Config::metadata`]) is kept. At the limit, the metadata of nodes that are
-/// not members is dropped.
+/// Maximum number of nodes whose metadata ([`Config::metadata`]) is kept. At the limit, the
+/// metadata of nodes that are not members is dropped.
 const MAX_PEER_METADATA: usize = 8 * MAX_MEMBERS;
 
 /// Carries messages to other nodes. The methods run on the log's thread and must not block.
@@ -29,7 +29,8 @@ pub trait Transport: Send {
     fn open_state(&self, to: u64) -> Option<Box<dyn StateSink>>;
 }
 
-/// The destination of snapshot frames. It is used on a dedicated thread and may block to apply backpressure.
+/// The destination of snapshot frames. It is used on a dedicated thread and may block to apply
+/// backpressure.
 pub trait StateSink: Send {
     /// Sends one frame.
     ///
@@ -44,8 +45,8 @@ pub trait StateSink: Send {
     fn finish(self: Box<Self>) -> Result<(), StateError>;
 }
 
-/// The handle through which a transport passes incoming messages, snapshots and connection failures to the local log.
-/// Cheap to clone.
+/// The handle through which a transport passes incoming messages, snapshots and connection failures
+/// to the local log. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Inbox {
     pub(crate) queue: Arc<Queue>,
@@ -53,22 +54,22 @@ pub struct Inbox {
     pub(crate) config: Arc<Config>,
     /// Hash of the group's initial members (founders), if this node was among them.
     pub(crate) founding_tag: Option<FoundingTag>,
-    /// A random id that this process chooses at startup. It lets other nodes tell this process from earlier runs of the
-    /// same node.
+    /// A random id that this process chooses at startup. It lets other nodes tell this process from
+    /// earlier runs of the same node.
     pub(crate) incarnation: [u8; 16],
     /// The group's id, once it is known.
     pub(crate) group: Arc<watch::Sender<Option<GroupId>>>,
     pub(crate) membership: Arc<watch::Sender<Membership>>,
     /// This node's role and known leader.
     pub(crate) leadership: Arc<watch::Sender<Leadership>>,
-    /// The log's store, or `None` after the log has stopped. This handle is dropped before the event stream ends, so
-    /// that the application can then reopen the store.
+    /// The log's store, or `None` after the log has stopped. This handle is dropped before the
+    /// event stream ends, so that the application can then reopen the store.
     pub(crate) store: Arc<Mutex<Option<Store>>>,
-    /// Refers to the guard of the snapshot that is being received, if any. Only one snapshot is received at a time, to
-    /// limit disk usage.
+    /// Refers to the guard of the snapshot that is being received, if any. Only one snapshot is
+    /// received at a time, to limit disk usage.
     pub(crate) incoming_snapshot: Arc<Mutex<Weak<()>>>,
-    /// For each node id, the process that last sent this group's id in a handshake. A process is identified by the
-    /// random id (`incarnation`) that it chooses at startup.
+    /// For each node id, the process that last sent this group's id in a handshake. A process is
+    /// identified by the random id (`incarnation`) that it chooses at startup.
     pub(crate) known_members: Arc<Mutex<BTreeMap<u64, Bytes>>>,
     /// The latest [`Config::metadata`] of each other node.
     pub(crate) peer_metadata: Arc<watch::Sender<BTreeMap<u64, Bytes>>>,
@@ -90,8 +91,8 @@ impl Inbox {
         let _ = self.group.subscribe().wait_for(Option::is_some).await;
     }
 
-    /// Records the application metadata ([`Config::metadata`]) that node `node_id` sent in its handshake. Ignores
-    /// metadata that is too large.
+    /// Records the application metadata ([`Config::metadata`]) that node `node_id` sent in its
+    /// handshake. Ignores metadata that is too large.
     pub fn record_metadata(&self, node_id: u64, metadata: Bytes) {
         if metadata.len() > MAX_METADATA_BYTES {
             return;
@@ -110,8 +111,8 @@ impl Inbox {
         });
     }
 
-    /// Records in the store that node `node_id` is a member of this group. Also remembers, in memory, the random id
-    /// `incarnation` of that node's current process.
+    /// Records in the store that node `node_id` is a member of this group. Also remembers, in
+    /// memory, the random id `incarnation` of that node's current process.
     pub(crate) fn record_member(&self, node_id: u64, incarnation: &Bytes) {
         let mut known_members = self.known_members.lock();
         if known_members.len() < MAX_PEER_METADATA || known_members.contains_key(&node_id) {
@@ -132,8 +133,8 @@ impl Inbox {
         self.store().is_some_and(|store| records::is_known_member(&store, node_id))
     }
 
-    /// Returns whether the process with the random id `incarnation` has already identified itself as member `node_id`
-    /// of this group.
+    /// Returns whether the process with the random id `incarnation` has already identified itself
+    /// as member `node_id` of this group.
     pub(crate) fn is_known_incarnation(&self, node_id: u64, incarnation: &Bytes) -> bool {
         let known_members = self.known_members.lock();
         !incarnation.is_empty() && known_members.get(&node_id) == Some(incarnation)
@@ -148,13 +149,14 @@ impl Inbox {
         self.store.lock().clone()
     }
 
-    /// Queues a message without checking its sender, or drops it if the queue is full. Returns whether the log
-    /// is still running.
+    /// Queues a message without checking its sender, or drops it if the queue is full. Returns
+    /// whether the log is still running.
     pub fn message(&self, message: Vec<u8>) -> bool {
         self.queue.push_message(PeerMessage { from: None, message })
     }
 
-    /// Like [`Inbox::message`], but the message is rejected unless it names `node_id` as its sender.
+    /// Like [`Inbox::message`], but the message is rejected unless it names `node_id` as its
+    /// sender.
     pub fn message_from(&self, node_id: u64, message: Vec<u8>) -> bool {
         self.queue.push_message(PeerMessage { from: Some(node_id), message })
     }
@@ -169,8 +171,8 @@ impl Inbox {
         self.queue.ended().await;
     }
 
-    /// Reports that the process of `node_id` is gone: its connection broke and reconnecting was refused. If it
-    /// was the leader, this node campaigns without waiting for the election timeout.
+    /// Reports that the process of `node_id` is gone: its connection broke and reconnecting was
+    /// refused. If it was the leader, this node campaigns without waiting for the election timeout.
     pub fn lost(&self, node_id: u64) {
         // Ignore the error if the log has stopped.
         let _ = self.queue.push_command(Command::Lost { node_id });
@@ -181,7 +183,8 @@ impl Inbox {
         let _ = self.queue.push_command(Command::Unreachable { node_id });
     }
 
-    /// Reports that the group's committed membership at log index `index` does not include this node.
+    /// Reports that the group's committed membership at log index `index` does not include this
+    /// node.
     pub(crate) fn absent_at(&self, index: u64) {
         let _ = self.queue.push_command(Command::Absent { index });
     }
@@ -189,7 +192,8 @@ impl Inbox {
     /// Starts receiving a snapshot with its first frame.
     ///
     /// # Errors
-    /// The snapshot is invalid for this node, or another snapshot is being received. The sender retries.
+    /// The snapshot is invalid for this node, or another snapshot is being received. The sender
+    /// retries.
     pub fn begin_state(&self, first_frame: &[u8]) -> Result<StateInbox, StateError> {
         let store = self.store().ok_or(StateError::Ended)?;
         let mut incoming_snapshot = self.incoming_snapshot.lock();
@@ -212,7 +216,8 @@ pub struct StateInbox {
 }
 
 impl StateInbox {
-    /// Writes the next frame to a file. On the last frame, passes the snapshot to the log and returns `true`.
+    /// Writes the next frame to a file. On the last frame, passes the snapshot to the log and
+    /// returns `true`.
     ///
     /// # Errors
     /// The frame is damaged or out of order, or could not be written.

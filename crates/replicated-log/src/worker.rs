@@ -16,16 +16,17 @@ use crate::queue::{Command, StateSent, Work};
 use crate::status::Leadership;
 use crate::transport::{Inbox, Transport};
 
-/// When the leader is lost, the followers start elections one after another, with this delay between them. The delay is
-/// long enough for one election, including its two disk syncs.
+/// When the leader is lost, the followers start elections one after another, with this delay
+/// between them. The delay is long enough for one election, including its two disk syncs.
 const ELECTION_STAGGER: Duration = Duration::from_millis(10);
-/// Maximum random delay before a node starts its first election after startup. Retries of a failed election use
-/// multiples of this delay.
+/// Maximum random delay before a node starts its first election after startup. Retries of a failed
+/// election use multiples of this delay.
 const JITTER: Duration = Duration::from_millis(20);
 
-/// Number of times that a node without a leader quickly starts another election, before it falls back to waiting for
-/// the election timeout. The maximum random delay doubles with each retry. An election can fail because other nodes
-/// notice the leader's failure late, votes are split, or disks are slow.
+/// Number of times that a node without a leader quickly starts another election, before it falls
+/// back to waiting for the election timeout. The maximum random delay doubles with each retry. An
+/// election can fail because other nodes notice the leader's failure late, votes are split, or
+/// disks are slow.
 const RETRIES: u32 = 5;
 
 pub(crate) struct Worker {
@@ -55,7 +56,8 @@ impl Worker {
         self.inbox.queue.close();
         self.inbox.status.lock().leading = None;
         self.inbox.store.lock().take();
-        // Release the store before closing the channel, so that the application can reopen it after the last event.
+        // Release the store before closing the channel, so that the application can reopen it after
+        // the last event.
         let Self { node, dispatcher, .. } = self;
         let events = dispatcher.shut_down();
         drop(node);
@@ -69,18 +71,18 @@ impl Worker {
         }
     }
 
-    /// The main loop of the log's thread. Each iteration (a round) takes the queued inputs, appends the new entries,
-    /// syncs them to disk once, and delivers the committed entries. Inputs that arrive during a sync form the next
-    /// round.
+    /// The main loop of the log's thread. Each iteration (a round) takes the queued inputs, appends
+    /// the new entries, syncs them to disk once, and delivers the committed entries. Inputs that
+    /// arrive during a sync form the next round.
     fn run_loop(&mut self) -> Result<(), LogError> {
         self.drive()?;
         if self.node.is_alone() {
             self.node.campaign()?;
             self.drive()?;
         } else {
-            // A node that has just started does not know the leader, so start an election soon instead of waiting for the
-            // election timeout. This is harmless if the group has a leader, because the other nodes then ignore the
-            // vote requests.
+            // A node that has just started does not know the leader, so start an election soon
+            // instead of waiting for the election timeout. This is harmless if the group has a
+            // leader, because the other nodes then ignore the vote requests.
             self.retries = RETRIES;
             self.campaign_early(Duration::ZERO, JITTER);
         }
@@ -130,8 +132,8 @@ impl Worker {
             match command {
                 Command::Read { token } => node.read_index(token, &mut emit),
                 Command::Change { token, change } => {
-                    // Let raft finish processing the messages received so far, because they may affect whether the
-                    // membership change is allowed.
+                    // Let raft finish processing the messages received so far, because they may
+                    // affect whether the membership change is allowed.
                     node.drive(&mut emit)?;
                     node.propose_change(token, change, &mut emit);
                 }
@@ -154,12 +156,13 @@ impl Worker {
             }
         }
         node.propose_all(work.proposals, &mut emit);
-        // Advance the clock only after processing the messages. After a stall, this node then sees the leader's
-        // heartbeats before its election timeout expires.
+        // Advance the clock only after processing the messages. After a stall, this node then sees
+        // the leader's heartbeats before its election timeout expires.
         let ticks = self.clock.take_ticks(max_ticks);
         if node.is_writing() && node.due_ticks().is_some_and(|due| due <= ticks) {
-            // A heartbeat or timeout is due, so wait for the pending disk sync first. This deliberately blocks a leader
-            // whose disk hangs: it stops sending heartbeats, and the other nodes elect a new leader.
+            // A heartbeat or timeout is due, so wait for the pending disk sync first. This
+            // deliberately blocks a leader whose disk hangs: it stops sending heartbeats, and the
+            // other nodes elect a new leader.
             node.drive(&mut emit)?;
         }
         for _ in 0..ticks {
@@ -169,8 +172,9 @@ impl Worker {
         if lost.into_iter().any(|node_id| self.node.leader() == Some(node_id)) {
             self.retries = RETRIES;
             self.campaign_early(ELECTION_STAGGER * self.node.campaign_rank(), ELECTION_STAGGER / 4);
-            // While this node still had a leader, it may have ignored another node's pre-vote request.
-            // `schedule_early_campaign` has passed that request to raft again, so run raft now to send the response.
+            // While this node still had a leader, it may have ignored another node's pre-vote
+            // request. `schedule_early_campaign` has passed that request to raft again, so run raft
+            // now to send the response.
             self.drive()?;
         } else if self.node.leader().is_some() {
             self.retries = 0;
@@ -181,9 +185,10 @@ impl Worker {
         Ok(())
     }
 
-    /// Returns the maximum number of ticks by which Raft's clock advances when this thread wakes up. The thread can
-    /// stall on a slow disk, a slow application or a paused machine, and then processes no heartbeats. Without this
-    /// limit, a long stall would look like a silent leader and start an election.
+    /// Returns the maximum number of ticks by which Raft's clock advances when this thread wakes
+    /// up. The thread can stall on a slow disk, a slow application or a paused machine, and then
+    /// processes no heartbeats. Without this limit, a long stall would look like a silent leader
+    /// and start an election.
     fn max_ticks_per_wakeup(&self) -> usize {
         (self.node.config().election_ticks / 4).max(1)
     }
@@ -201,8 +206,8 @@ impl Worker {
         node.drive(&mut |effect| dispatcher.dispatch(effect))
     }
 
-    /// Syncs the newest write of log entries to disk: in the background if more work is waiting, otherwise on this
-    /// thread.
+    /// Syncs the newest write of log entries to disk: in the background if more work is waiting,
+    /// otherwise on this thread.
     fn sync(&mut self) -> Result<(), LogError> {
         if !self.node.needs_sync() {
             return Ok(());
@@ -226,8 +231,8 @@ impl Worker {
         self.sync()
     }
 
-    /// Sends the buffered events to the application, and publishes the group id, the membership, the status and the
-    /// leadership.
+    /// Sends the buffered events to the application, and publishes the group id, the membership,
+    /// the status and the leadership.
     fn publish(&mut self) {
         self.dispatcher.flush();
         if let Some(group) = self.node.group() {

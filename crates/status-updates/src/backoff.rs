@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-/// Bounds of the retry timer. The timer is needed only for updates that are lost while the connection stays up: after
-/// a reconnect, updates are resent immediately.
+/// Bounds of the retry timer. The timer is needed only for updates that are lost while the
+/// connection stays up: after a reconnect, updates are resent immediately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Backoff {
     /// Delay before the first retry.

@@ -1,9 +1,10 @@
-//! Reliable delivery of status updates, without I/O. Each task or operation has a stream: a queue whose first
-//! update is in flight until it is acknowledged by its uuid.
+//! Reliable delivery of status updates, without I/O. Each task or operation has a stream: a queue
+//! whose first update is in flight until it is acknowledged by its uuid.
 //!
 //! [`UpdateStreams`] holds the streams of one sender, and guarantees:
 //!
-//! - Updates of a stream arrive in order. Each is sent only after the previous update is acknowledged.
+//! - Updates of a stream arrive in order. Each is sent only after the previous update is
+//!   acknowledged.
 //! - Updates arrive at least once. They are resent on reconnect, and by a timer that doubles from
 //!   [`Backoff::first`] to [`Backoff::longest`].
 //! - A stream is removed when its terminal update is acknowledged.

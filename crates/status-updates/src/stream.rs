@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use mezzo_types::Uuid16;
 
-/// Number of acknowledged uuids that a stream remembers, to recognise duplicate updates and acknowledgements. A small
-/// number is enough: only the update in flight is ever resent, so duplicates are always of recent updates.
+/// Number of acknowledged uuids that a stream remembers, to recognise duplicate updates and
+/// acknowledgements. A small number is enough: only the update in flight is ever resent, so
+/// duplicates are always of recent updates.
 pub const REMEMBERED_ACKNOWLEDGEMENTS: usize = 32;
 
-/// A status update. This crate does not inspect `body`; it only returns the body to the caller for sending.
+/// A status update. This crate does not inspect `body`; it only returns the body to the caller for
+/// sending.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Update<B> {
     pub uuid: Uuid16,

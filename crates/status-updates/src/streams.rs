@@ -15,7 +15,8 @@ pub struct UpdateStreams<K, B> {
     pub(crate) backoff: Backoff,
     pub(crate) connected: bool,
     pub(crate) streams: BTreeMap<K, Stream<B>>,
-    /// The due time (monotonic nanoseconds) and the key of every stream that has a retry timer, earliest first.
+    /// The due time (monotonic nanoseconds) and the key of every stream that has a retry timer,
+    /// earliest first.
     pub(crate) timers: BTreeSet<(u64, K)>,
     pub(crate) effects: VecDeque<Effect<K, B>>,
 }
@@ -53,7 +54,8 @@ pub enum AcknowledgeOutcome {
     Duplicate,
 }
 
-/// An acknowledgement that matches no update. The caller should count it in a metric and otherwise ignore it.
+/// An acknowledgement that matches no update. The caller should count it in a metric and otherwise
+/// ignore it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidAcknowledgement {
     #[error("unexpected acknowledgement: the task or operation is unknown or has already ended")]
@@ -82,9 +84,10 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
 
     /// Queues an update, and creates its stream if needed.
     ///
-    /// If a terminal update has to wait behind an unacknowledged update, that earlier update is resent within
-    /// `Backoff::first`. The caller attaches the latest state to each update that it sends. The receiver therefore soon
-    /// learns that the task or operation has ended, even if it acknowledges nothing.
+    /// If a terminal update has to wait behind an unacknowledged update, that earlier update is
+    /// resent within `Backoff::first`. The caller attaches the latest state to each update that it
+    /// sends. The receiver therefore soon learns that the task or operation has ended, even if it
+    /// acknowledges nothing.
     ///
     /// # Errors
     /// The stream already has a different terminal update.
@@ -219,7 +222,8 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
         self.effects.pop_front()
     }
 
-    /// Returns a stream's unacknowledged updates in order; the first is in flight. Empty for an unknown stream.
+    /// Returns a stream's unacknowledged updates in order; the first is in flight. Empty for an
+    /// unknown stream.
     pub fn pending(&self, key: &K) -> impl Iterator<Item = &Update<B>> {
         self.streams.get(key).into_iter().flat_map(|stream| &stream.queue)
     }

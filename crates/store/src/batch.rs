@@ -6,7 +6,8 @@ use crate::layout::{FORMAT_KEY, Marker};
 
 /// Changes that are applied atomically, in the order in which they were added.
 ///
-/// Each change names a column family, which must be in the [`Layout`](crate::Layout) that the store was opened with.
+/// Each change names a column family, which must be in the [`Layout`](crate::Layout) that the store
+/// was opened with.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Batch {
     pub(crate) changes: Vec<BatchOp>,
@@ -65,9 +66,9 @@ impl Batch {
         self.changes.push(BatchOp::Put { family, key: key.into(), value: value.into() });
     }
 
-    /// Adds a change that raises the store's format version. Put it in the same batch as the first data that needs the
-    /// new format, so that older binaries refuse to open the store from then on. The caller must never lower the
-    /// version.
+    /// Adds a change that raises the store's format version. Put it in the same batch as the first
+    /// data that needs the new format, so that older binaries refuse to open the store from then
+    /// on. The caller must never lower the version.
     pub fn add_format(&mut self, kind: &str, version: u32) {
         let marker = Marker { version, kind: kind.to_owned() };
         self.add_put(DEFAULT_COLUMN_FAMILY_NAME, FORMAT_KEY, marker.encode());
@@ -78,7 +79,8 @@ impl Batch {
         self.changes.push(BatchOp::Delete { family, key: key.into() });
     }
 
-    /// Deletes every key in `from..to` (`to` excluded). Costs the same for one key and for a million.
+    /// Deletes every key in `from..to` (`to` excluded). Costs the same for one key and for a
+    /// million.
     pub fn add_delete_range(
         &mut self,
         family: &'static str,
@@ -91,8 +93,8 @@ impl Batch {
         }
     }
 
-    /// Deletes every key that starts with `prefix`. Panics if the prefix is empty or all `0xff`, because such a
-    /// prefix has no upper bound.
+    /// Deletes every key that starts with `prefix`. Panics if the prefix is empty or all `0xff`,
+    /// because such a prefix has no upper bound.
     pub fn add_delete_prefix(&mut self, family: &'static str, prefix: impl Into<Vec<u8>>) {
         let from = prefix.into();
         let to = prefix_end(&from).expect(
@@ -126,7 +128,8 @@ impl Batch {
     }
 }
 
-/// Returns the smallest key above all keys that start with `prefix`, or `None` if there is no such key.
+/// Returns the smallest key above all keys that start with `prefix`, or `None` if there is no such
+/// key.
 pub(crate) fn prefix_end(prefix: &[u8]) -> Option<Vec<u8>> {
     let last = prefix.iter().rposition(|byte| *byte != 0xff)?;
     let mut end = prefix[..=last].to_vec();

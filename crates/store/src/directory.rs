@@ -4,8 +4,8 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// The device and inode of the directory when the store was opened. Writes to open files in a deleted or
-/// unmounted directory still succeed, but their data is lost.
+/// The device and inode of the directory when the store was opened. Writes to open files in a
+/// deleted or unmounted directory still succeed, but their data is lost.
 #[derive(Debug)]
 pub(crate) struct DirectoryIdentity {
     dir: PathBuf,
@@ -17,8 +17,8 @@ impl DirectoryIdentity {
         Self { dir: dir.to_owned(), identity: identity(dir) }
     }
 
-    /// Returns whether the store's directory was removed, was replaced by another directory, or no longer contains the
-    /// store.
+    /// Returns whether the store's directory was removed, was replaced by another directory, or no
+    /// longer contains the store.
     pub fn is_gone(&self) -> bool {
         self.identity.is_some()
             && (identity(&self.dir) != self.identity || !self.dir.join("CURRENT").exists())

@@ -1,9 +1,10 @@
 //! Monitors free disk space, and keeps enough to finish accepted work when the disk fills up.
 //!
-//! - The *headroom* is a threshold. Below it, [`Store::check_disk_space`](crate::Store::check_disk_space) rejects new work,
-//!   while task exits and acknowledgements are still written.
-//! - The *reserve* is a preallocated file that protects against other writers on the same file system. It is
-//!   deleted when the disk is full, and recreated when space is available.
+//! - The *headroom* is a threshold. Below it,
+//!   [`Store::check_disk_space`](crate::Store::check_disk_space) rejects new work, while task exits
+//!   and acknowledgements are still written.
+//! - The *reserve* is a preallocated file that protects against other writers on the same file
+//!   system. It is deleted when the disk is full, and recreated when space is available.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -17,28 +18,31 @@ use crate::error::OutOfSpace;
 
 const MIB: u64 = 1 << 20;
 
-/// The headroom: free disk space below which the store rejects new work, so that accepted work can still finish. It is
-/// enough for the records of several hundred thousand task exits and for RocksDB's compactions. On a small file system,
-/// the headroom is an eighth of the file system instead.
+/// The headroom: free disk space below which the store rejects new work, so that accepted work can
+/// still finish. It is enough for the records of several hundred thousand task exits and for
+/// RocksDB's compactions. On a small file system, the headroom is an eighth of the file system
+/// instead.
 const HEADROOM_BYTES: u64 = 64 * MIB;
 const HEADROOM_DIVISOR: u64 = 8;
 
-/// Size of the reserve file, a preallocated file that is deleted to free space when the disk is full. To recover from a
-/// full disk, RocksDB needs space for one memtable (4 MiB), its manifest and a new log file. On a small file system,
-/// the size is a sixteenth of the file system instead.
+/// Size of the reserve file, a preallocated file that is deleted to free space when the disk is
+/// full. To recover from a full disk, RocksDB needs space for one memtable (4 MiB), its manifest
+/// and a new log file. On a small file system, the size is a sixteenth of the file system instead.
 const RESERVE_BYTES: u64 = 16 * MIB;
 const RESERVE_DIVISOR: u64 = 16;
 
-/// Number of free inodes below which the store rejects new work. RocksDB needs an inode for each new SST file and log
-/// file. On a small file system, the threshold is a sixteenth of all inodes instead.
+/// Number of free inodes below which the store rejects new work. RocksDB needs an inode for each
+/// new SST file and log file. On a small file system, the threshold is a sixteenth of all inodes
+/// instead.
 const HEADROOM_INODES: u64 = 1024;
 const HEADROOM_INODES_DIVISOR: u64 = 16;
 
-/// Free disk space below which the store deletes its preallocated reserve file, to make room for further writes.
+/// Free disk space below which the store deletes its preallocated reserve file, to make room for
+/// further writes.
 const RELEASE_RESERVE_BYTES: u64 = MIB;
 
-/// Name of the reserve file, which holds disk space that the store can free when the disk is full. The file can be in
-/// the store's directory, because RocksDB ignores unknown files.
+/// Name of the reserve file, which holds disk space that the store can free when the disk is full.
+/// The file can be in the store's directory, because RocksDB ignores unknown files.
 pub(crate) const RESERVE_NAME: &str = "mezzo.reserve";
 
 /// Name of a temporary file that tests whether a quota has space.
@@ -50,8 +54,8 @@ pub(crate) struct DiskSpace {
     /// Free bytes, excluding the blocks reserved for root.
     pub free: u64,
     pub total: u64,
-    /// True if too few inodes are free to accept new work (see `HEADROOM_INODES`). Always false on a file system that
-    /// has no inode limit, such as btrfs.
+    /// True if too few inodes are free to accept new work (see `HEADROOM_INODES`). Always false on
+    /// a file system that has no inode limit, such as btrfs.
     pub lacks_inodes: bool,
 }
 
@@ -76,14 +80,15 @@ impl DiskSpace {
         RESERVE_BYTES.min(self.total / RESERVE_DIVISOR)
     }
 
-    /// Returns whether there is enough free space to resume accepting new work: 25 % more than the threshold at which
-    /// work is rejected (`headroom`). The margin prevents flapping.
+    /// Returns whether there is enough free space to resume accepting new work: 25 % more than the
+    /// threshold at which work is rejected (`headroom`). The margin prevents flapping.
     fn is_above_resume_threshold(self) -> bool {
         self.free >= self.headroom() + self.headroom() / 4 && !self.lacks_inodes
     }
 }
 
-/// Returns whether the file system of `dir` has less free space than a store needs to resume accepting new work.
+/// Returns whether the file system of `dir` has less free space than a store needs to resume
+/// accepting new work.
 pub fn is_low_on_space(dir: &Path) -> bool {
     DiskSpace::of(dir).is_some_and(|space| !space.is_above_resume_threshold())
 }
@@ -94,12 +99,14 @@ pub struct Shortage {
     pub dir: PathBuf,
     /// Free space in bytes.
     pub free: u64,
-    /// Free space in bytes below which new work is rejected. This space is kept for the writes of work that was already
-    /// accepted.
+    /// Free space in bytes below which new work is rejected. This space is kept for the writes of
+    /// work that was already accepted.
     pub headroom: u64,
-    /// True if the disk is completely full, so that even the writes of already accepted work have to wait in memory.
+    /// True if the disk is completely full, so that even the writes of already accepted work have
+    /// to wait in memory.
     pub full: bool,
-    /// True if a disk quota is exceeded. `free` may still be large then, because it describes the whole file system.
+    /// True if a disk quota is exceeded. `free` may still be large then, because it describes the
+    /// whole file system.
     pub is_over_quota: bool,
     /// True if the file system has too few free inodes.
     pub lacks_inodes: bool,
@@ -156,8 +163,8 @@ impl SpaceMonitor {
         space_monitor
     }
 
-    /// Checks whether the disk has enough free space and inodes to accept new work, such as a task launch.
-    /// `out_of_space` is set if RocksDB currently cannot write for lack of space.
+    /// Checks whether the disk has enough free space and inodes to accept new work, such as a task
+    /// launch. `out_of_space` is set if RocksDB currently cannot write for lack of space.
     pub fn check(&self, out_of_space: Option<OutOfSpace>) -> Result<(), Shortage> {
         let Some(space) = DiskSpace::of(&self.dir) else { return Ok(()) };
         let full = out_of_space.is_some();
@@ -187,8 +194,8 @@ impl SpaceMonitor {
         if low { Err(shortage) } else { Ok(()) }
     }
 
-    /// Deletes the preallocated reserve file if the disk is nearly full, and recreates the file once there is enough
-    /// space. Call this periodically while writing.
+    /// Deletes the preallocated reserve file if the disk is nearly full, and recreates the file
+    /// once there is enough space. Call this periodically while writing.
     pub fn maintain_reserve(&self) {
         let Some(space) = DiskSpace::of(&self.dir) else { return };
         if self.has_reserve.load(Ordering::Relaxed) {
@@ -198,7 +205,8 @@ impl SpaceMonitor {
         } else if space.free >= space.headroom() + space.headroom() / 4 + space.reserve() {
             match allocate(&self.dir.join(RESERVE_NAME), space.reserve()) {
                 Ok(()) => self.has_reserve.store(true, Ordering::Relaxed),
-                // A missing reserve file is not an error. The store only recovers less well from a full disk.
+                // A missing reserve file is not an error. The store only recovers less well from a
+                // full disk.
                 Err(error) => {
                     tracing::debug!(
                         store = %self.dir.display(), %error,
@@ -210,8 +218,8 @@ impl SpaceMonitor {
         }
     }
 
-    /// Returns whether the disk quota has space again, by allocating a temporary file as large as the reserve file.
-    /// There is no other way to test a quota.
+    /// Returns whether the disk quota has space again, by allocating a temporary file as large as
+    /// the reserve file. There is no other way to test a quota.
     pub fn has_quota(&self) -> bool {
         let Some(space) = DiskSpace::of(&self.dir) else { return false };
         let probe = self.dir.join(PROBE_NAME);
@@ -230,8 +238,8 @@ impl SpaceMonitor {
     }
 }
 
-/// Deletes the preallocated reserve file of the store in `dir`, to free disk space. Returns whether the file was
-/// deleted.
+/// Deletes the preallocated reserve file of the store in `dir`, to free disk space. Returns whether
+/// the file was deleted.
 pub(crate) fn release_reserve(dir: &Path) -> bool {
     fs::remove_file(dir.join(RESERVE_NAME)).is_ok()
 }

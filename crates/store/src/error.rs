@@ -115,8 +115,8 @@ pub enum OpenError {
     },
 }
 
-/// Failure to write a batch. Afterwards the store rejects all writes until it is reopened. A full disk alone is
-/// not an error: writes wait for space.
+/// Failure to write a batch. Afterwards the store rejects all writes until it is reopened. A full
+/// disk alone is not an error: writes wait for space.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum WriteError {
     #[error(
@@ -152,8 +152,8 @@ pub enum WriteError {
         source: EngineError,
     },
 
-    /// The disk has space again, but the store must be reopened. RocksDB usually recovers by itself from a full disk,
-    /// but not from an exceeded quota or a lack of inodes.
+    /// The disk has space again, but the store must be reopened. RocksDB usually recovers by itself
+    /// from a full disk, but not from an exceeded quota or a lack of inodes.
     #[error(
         "store {dir} ran out of disk space or quota; space is available again, so start this \
          process again to reopen the store"
@@ -183,16 +183,16 @@ impl WriteError {
         let source = EngineError::from(error);
         match cause {
             Cause::ReadOnly => Self::ReadOnly { dir, source },
-            // When the file system becomes read-only, writes in progress fail with EIO instead of EROFS. Detect that
-            // case by trying to create a file.
+            // When the file system becomes read-only, writes in progress fail with EIO instead of
+            // EROFS. Detect that case by trying to create a file.
             Cause::Other if turned_read_only(&dir) => Self::ReadOnly { dir, source },
             _ => Self::Failed { dir, source },
         }
     }
 }
 
-/// Returns whether creating a file in `dir` fails with EROFS. Checking the mount flags would not work: when ext4 turns
-/// read-only after an error, it leaves those flags unchanged.
+/// Returns whether creating a file in `dir` fails with EROFS. Checking the mount flags would not
+/// work: when ext4 turns read-only after an error, it leaves those flags unchanged.
 fn turned_read_only(dir: &Path) -> bool {
     let probe = dir.join("probe");
     match std::fs::File::create(&probe) {
@@ -260,10 +260,11 @@ impl OutOfSpace {
             .find_map(|(message, out_of_space)| text.contains(message).then_some(out_of_space))
     }
 
-    /// Classifies the text of an error, and takes `suspected` if the text only refers to an earlier error.
+    /// Classifies the text of an error, and takes `suspected` if the text only refers to an earlier
+    /// error.
     ///
-    /// RocksDB repeats its first error for all later writes. If a sync overtakes the append that has hit the full disk,
-    /// the first error is that of the sync, which names no cause.
+    /// RocksDB repeats its first error for all later writes. If a sync overtakes the append that
+    /// has hit the full disk, the first error is that of the sync, which names no cause.
     pub(crate) fn of_repeated(text: &str, suspected: Option<Self>) -> Option<Self> {
         if text.contains("Writer has previous error") { suspected } else { Self::of(text) }
     }
@@ -281,13 +282,14 @@ enum Cause {
 }
 
 impl Cause {
-    /// Classifies an error by its text, which ends with `strerror`'s message. The text is the only source, because
-    /// RocksDB's C interface does not pass on the detailed error code (`Status::SubCode`).
+    /// Classifies an error by its text, which ends with `strerror`'s message. The text is the only
+    /// source, because RocksDB's C interface does not pass on the detailed error code
+    /// (`Status::SubCode`).
     fn of(error: &rocksdb::Error) -> Self {
         let text = error.as_ref();
         let has = |part: &str| text.contains(part);
-        // RocksDB has two messages for a locked store: the first if this process holds the lock, the second if another
-        // process does.
+        // RocksDB has two messages for a locked store: the first if this process holds the lock,
+        // the second if another process does.
         if has("lock hold by current process")
             || has("While lock file") && has("temporarily unavailable")
         {

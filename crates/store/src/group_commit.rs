@@ -1,14 +1,14 @@
 //! Group commit: one thread syncs the write-ahead log (WAL) for all waiting writers.
 //!
-//! A writer appends its batch to the WAL and joins the group. Each round syncs once and notifies all writers
-//! that have joined. The next group forms during the sync, so its size adapts to the disk's speed, and a lone
-//! writer is synced immediately. Writes without a waiter are synced within [`FLUSH_INTERVAL`]. With nothing to
-//! sync, the thread sleeps.
+//! A writer appends its batch to the WAL and joins the group. Each round syncs once and notifies
+//! all writers that have joined. The next group forms during the sync, so its size adapts to the
+//! disk's speed, and a lone writer is synced immediately. Writes without a waiter are synced within
+//! [`FLUSH_INTERVAL`]. With nothing to sync, the thread sleeps.
 //!
-//! If the disk is slow or full, writers do not block: their batches are held in memory, in order, until the
-//! thread can write them. RocksDB recovers from a full disk by flushing its memtables and starting a new WAL,
-//! so a torn record from the failed write does no harm. The thread polls for that recovery, and polls at no
-//! other time.
+//! If the disk is slow or full, writers do not block: their batches are held in memory, in order,
+//! until the thread can write them. RocksDB recovers from a full disk by flushing its memtables and
+//! starting a new WAL, so a torn record from the failed write does no harm. The thread polls for
+//! that recovery, and polls at no other time.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -29,20 +29,22 @@ use crate::preallocation;
 use crate::sync_latency::{Slowness, SyncLatency};
 use crate::view;
 
-/// Maximum time that a write without a waiter stays unsynced, and can therefore be lost in a power failure.
+/// Maximum time that a write without a waiter stays unsynced, and can therefore be lost in a power
+/// failure.
 pub const FLUSH_INTERVAL: Duration = Duration::from_millis(200);
 
-/// If a sync runs for longer than this, new batches are held in memory for the sync thread to write later. The kernel
-/// may block appends to the file for the whole sync, which would block the writers.
+/// If a sync runs for longer than this, new batches are held in memory for the sync thread to write
+/// later. The kernel may block appends to the file for the whole sync, which would block the
+/// writers.
 const SYNC_STALL_THRESHOLD: Duration = Duration::from_millis(50);
 
-/// Interval between attempts to resume writing while the disk is full. RocksDB itself checks for free space every five
-/// seconds.
+/// Interval between attempts to resume writing while the disk is full. RocksDB itself checks for
+/// free space every five seconds.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Maximum time to wait for RocksDB to accept writes again once a full disk has free space. RocksDB normally tries to
-/// recover every five seconds. The timeout is needed because RocksDB never recovers if it has failed to create a new
-/// WAL file.
+/// Maximum time to wait for RocksDB to accept writes again once a full disk has free space. RocksDB
+/// normally tries to recover every five seconds. The timeout is needed because RocksDB never
+/// recovers if it has failed to create a new WAL file.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Approximate overhead per change in a RocksDB batch, in bytes.
@@ -95,19 +97,20 @@ struct State {
     dirty_since: Option<Instant>,
     waiters: Vec<Callback>,
     held: HeldBatches,
-    /// True while the sync thread writes the batches that were queued in memory because the disk was full or slow. New
-    /// batches are queued behind them, to keep the order of writes.
+    /// True while the sync thread writes the batches that were queued in memory because the disk
+    /// was full or slow. New batches are queued behind them, to keep the order of writes.
     draining: bool,
     /// The time at which the disk became full, while it is full.
     full_since: Option<Instant>,
-    /// The time at which free space was first seen again after a full disk. Set only while RocksDB still refuses to
-    /// write.
+    /// The time at which free space was first seen again after a full disk. Set only while RocksDB
+    /// still refuses to write.
     space_since: Option<Instant>,
     /// The kind of the current out-of-space error.
     out_of_space: Option<OutOfSpace>,
     latency: SyncLatency,
-    /// `synced_sequence` is RocksDB's sequence number of the last durable write. `marked_sequence` is the latest value
-    /// of `synced_sequence` that was recorded in the WAL as a sync marker (see [`SYNCED_KEY`]).
+    /// `synced_sequence` is RocksDB's sequence number of the last durable write. `marked_sequence`
+    /// is the latest value of `synced_sequence` that was recorded in the WAL as a sync marker (see
+    /// [`SYNCED_KEY`]).
     synced_sequence: u64,
     marked_sequence: u64,
     last_check: Option<Instant>,
@@ -117,8 +120,8 @@ struct State {
 }
 
 impl State {
-    /// Returns whether a new batch must be queued in memory instead of being written now. That is the case if the disk
-    /// is full or slow, or if earlier batches are still queued.
+    /// Returns whether a new batch must be queued in memory instead of being written now. That is
+    /// the case if the disk is full or slow, or if earlier batches are still queued.
     fn must_hold(&self) -> bool {
         self.draining
             || self.full_since.is_some()
@@ -198,8 +201,9 @@ impl GroupCommit {
         WriteError::Refusing { dir: self.dir.clone(), first_error: Box::new(first_error.clone()) }
     }
 
-    /// Writes a batch to the WAL (in the page cache) and the memtables, and returns `notification` for the caller to
-    /// handle. If the batch must be held in memory instead, stores `notification` with the batch and returns `None`.
+    /// Writes a batch to the WAL (in the page cache) and the memtables, and returns `notification`
+    /// for the caller to handle. If the batch must be held in memory instead, stores `notification`
+    /// with the batch and returns `None`.
     pub fn log(
         &self,
         batch: Batch,
@@ -215,8 +219,9 @@ impl GroupCommit {
         let mark = state.take_mark();
         drop(state);
         let mut options = WriteOptions::default();
-        // The writer must not block. If RocksDB would have to wait for a memtable flush, make it return an error
-        // instead. The batch is then queued in memory, and the sync thread writes it later.
+        // The writer must not block. If RocksDB would have to wait for a memtable flush, make it
+        // return an error instead. The batch is then queued in memory, and the sync thread writes
+        // it later.
         options.set_no_slowdown(true);
         let logged = self.put(&batch, mark, &options);
         mezzo_fault_points::hit!("store.logged");
@@ -257,8 +262,8 @@ impl GroupCommit {
         }
     }
 
-    /// Writes a batch to RocksDB. `mark`, if set, is the sequence number of the last durable write. It is added to the
-    /// batch and becomes the sync marker (see [`SYNCED_KEY`]).
+    /// Writes a batch to RocksDB. `mark`, if set, is the sequence number of the last durable write.
+    /// It is added to the batch and becomes the sync marker (see [`SYNCED_KEY`]).
     fn put(
         &self,
         batch: &Batch,
@@ -267,7 +272,8 @@ impl GroupCommit {
     ) -> Result<(), rocksdb::Error> {
         let capacity = batch.bytes() + CHANGE_BYTES * batch.len();
         let mut write_batch = WriteBatch::with_capacity_bytes(capacity);
-        // Put the sync marker first, so that the `wal` module finds it without parsing the rest of the batch.
+        // Put the sync marker first, so that the `wal` module finds it without parsing the rest of
+        // the batch.
         if let Some(sequence) = mark {
             write_batch.put(SYNCED_KEY, synced_value(sequence));
         }
@@ -287,13 +293,15 @@ impl GroupCommit {
         self.db.write_opt(write_batch, options)
     }
 
-    /// Classifies a temporary out-of-space error. Any other error is recorded as fatal and returned.
+    /// Classifies a temporary out-of-space error. Any other error is recorded as fatal and
+    /// returned.
     fn out_of_space(&self, error: rocksdb::Error) -> Result<OutOfSpace, WriteError> {
         if let Some(out_of_space) = WriteError::out_of_space(&error) {
             return Ok(out_of_space);
         }
-        // If a concurrent write hit the full disk first, RocksDB reports only that an earlier write failed, without the
-        // cause. Try a write without data, whose error contains the original cause.
+        // If a concurrent write hit the full disk first, RocksDB reports only that an earlier write
+        // failed, without the cause. Try a write without data, whose error contains the original
+        // cause.
         let mark = self.state.lock().synced_sequence;
         let probe = self.put(&Batch::new(), Some(mark), &WriteOptions::default());
         if let Some(out_of_space) = probe.err().and_then(|cause| WriteError::out_of_space(&cause)) {
@@ -323,8 +331,9 @@ impl GroupCommit {
                 "no space left on the file system of the store: writes are waiting in memory; \
                  free some space (no restart is needed)"
             }
-            // With an exceeded quota, do not delete the reserve file (space preallocated for emergencies) yet. The
-            // store must be reopened to recover, and reopening needs that space.
+            // With an exceeded quota, do not delete the reserve file (space preallocated for
+            // emergencies) yet. The store must be reopened to recover, and reopening needs that
+            // space.
             OutOfSpace::Quota => {
                 "the disk quota of the store is used up: writes cannot be synced to disk; free \
                  some space, and the daemon then restarts itself to reopen the store"
@@ -344,14 +353,14 @@ impl GroupCommit {
         error
     }
 
-    /// Schedules a sync within [`FLUSH_INTERVAL`] for a batch that is in the WAL and whose writer does not wait for
-    /// the sync.
+    /// Schedules a sync within [`FLUSH_INTERVAL`] for a batch that is in the WAL and whose writer
+    /// does not wait for the sync.
     pub fn schedule_flush(&self) {
         let mut state = self.state.lock();
         if state.dirty_since.is_none() {
             state.dirty_since = Some(Instant::now());
-            // This is the first write since the last sync, so wake the sync thread to set its flush timer. If writers
-            // are waiting for a sync, the thread has been woken already.
+            // This is the first write since the last sync, so wake the sync thread to set its flush
+            // timer. If writers are waiting for a sync, the thread has been woken already.
             if state.waiters.is_empty() {
                 drop(state);
                 self.wake.notify_one();
@@ -372,8 +381,9 @@ impl GroupCommit {
         }
     }
 
-    /// Syncs the WAL on the calling thread, and then calls `callback` and the callbacks of all other waiting writers.
-    /// The caller must have written its batch to the WAL. If the disk is full, only queues `callback` for a later sync.
+    /// Syncs the WAL on the calling thread, and then calls `callback` and the callbacks of all
+    /// other waiting writers. The caller must have written its batch to the WAL. If the disk is
+    /// full, only queues `callback` for a later sync.
     pub fn sync_on_this_thread(&self, callback: Callback) {
         self.synced_writes.fetch_add(1, Ordering::Relaxed);
         let mut state = self.state.lock();
@@ -385,8 +395,8 @@ impl GroupCommit {
         self.sync_round(state);
     }
 
-    /// Syncs the WAL once and notifies all waiting writers. One sync covers them all, because each writer appends
-    /// its batch before it starts to wait.
+    /// Syncs the WAL once and notifies all waiting writers. One sync covers them all, because each
+    /// writer appends its batch before it starts to wait.
     fn sync_round<'a>(&'a self, mut state: MutexGuard<'a, State>) {
         state.dirty_since = None;
         let waiters = std::mem::take(&mut state.waiters);
@@ -409,14 +419,15 @@ impl GroupCommit {
                         Ok(())
                     }
                     Ok(SyncOutcome::NoSpace(out_of_space)) => {
-                        // The disk is full, so this sync must be repeated. Put the callbacks of the writers that waited
-                        // for this sync back at the front of the queue, so that writers are still notified in order.
+                        // The disk is full, so this sync must be repeated. Put the callbacks of the
+                        // writers that waited for this sync back at the front of the queue, so that
+                        // writers are still notified in order.
                         self.enter_full(&mut state, out_of_space);
                         state.dirty_since.get_or_insert(began);
                         state.waiters.splice(0..0, waiters);
                         drop(state);
-                        // Wake the sync thread, which polls until the disk has space again. The wake-up is needed
-                        // because this code may be running on a writer's thread.
+                        // Wake the sync thread, which polls until the disk has space again. The
+                        // wake-up is needed because this code may be running on a writer's thread.
                         self.wake.notify_one();
                         return;
                     }
@@ -430,9 +441,9 @@ impl GroupCommit {
         }
     }
 
-    /// Syncs the WAL. If `is_check_due`, also checks that the store's directory still exists, deletes or
-    /// recreates the reserve file (space kept for a full disk), and extends the WAL file to its preallocated
-    /// size.
+    /// Syncs the WAL. If `is_check_due`, also checks that the store's directory still exists,
+    /// deletes or recreates the reserve file (space kept for a full disk), and extends the WAL file
+    /// to its preallocated size.
     fn sync(&self, is_check_due: bool) -> Result<SyncOutcome, WriteError> {
         self.syncs.fetch_add(1, Ordering::Relaxed);
         let sequence = self.db.latest_sequence_number();
@@ -440,16 +451,17 @@ impl GroupCommit {
         let flushed = self.db.flush_wal(true);
         mezzo_fault_points::hit!("store.synced");
         if let Err(error) = flushed {
-            // Unlike a full disk, an exceeded quota during a sync is fatal, because an unknown part of the WAL is then
-            // lost. This happens on network file systems, which may report the quota error only at the sync.
+            // Unlike a full disk, an exceeded quota during a sync is fatal, because an unknown part
+            // of the WAL is then lost. This happens on network file systems, which may report the
+            // quota error only at the sync.
             if WriteError::out_of_space(&error) == Some(OutOfSpace::Quota) {
                 return Err(WriteError::from_engine(self.dir.clone(), error));
             }
             return Ok(SyncOutcome::NoSpace(self.out_of_space(error)?));
         }
         if is_check_due {
-            // A sync succeeds even if the files were deleted or unmounted, so check that the store's directory still
-            // exists.
+            // A sync succeeds even if the files were deleted or unmounted, so check that the
+            // store's directory still exists.
             if self.directory.is_gone() {
                 return Err(WriteError::Gone { dir: self.dir.clone() });
             }
@@ -476,13 +488,14 @@ impl GroupCommit {
         self.note_slowness(state);
     }
 
-    /// Runs the sync thread: syncs in rounds until [`GroupCommit::stop`] is called, and then syncs the remaining
-    /// writes.
+    /// Runs the sync thread: syncs in rounds until [`GroupCommit::stop`] is called, and then syncs
+    /// the remaining writes.
     pub fn run(&self) {
         let mut state = self.state.lock();
         loop {
             if let Some(first_error) = state.failure.clone() {
-                // The store has failed, so the batches that wait in memory can no longer be written.
+                // The store has failed, so the batches that wait in memory can no longer be
+                // written.
                 let callbacks = state.held.drain();
                 state.full_since = None;
                 drop(state);
@@ -526,13 +539,16 @@ impl GroupCommit {
         }
     }
 
-    /// Checks whether RocksDB accepts writes again after a full disk, by trying a write without data.
+    /// Checks whether RocksDB accepts writes again after a full disk, by trying a write without
+    /// data.
     ///
-    /// Fails the store with [`WriteError::Reopen`] if RocksDB cannot recover by itself. That happens in two cases: an
-    /// exceeded quota has space again, or RocksDB still cannot write [`RESUME_TIMEOUT`] after the disk got free space.
+    /// Fails the store with [`WriteError::Reopen`] if RocksDB cannot recover by itself. That
+    /// happens in two cases: an exceeded quota has space again, or RocksDB still cannot write
+    /// [`RESUME_TIMEOUT`] after the disk got free space.
     fn try_resume(&self) {
         if self.read_only_lock.is_some() {
-            // Reopening at once would let a task that frees and refills the disk keep the daemon restarting.
+            // Reopening at once would let a task that frees and refills the disk keep the daemon
+            // restarting.
             if self.has_had_space_for_long() && self.space_monitor.has_quota() {
                 self.record_failure(
                     &mut self.state.lock(),
@@ -566,8 +582,8 @@ impl GroupCommit {
                     "the disk has free space again: the store resumes writing"
                 );
             }
-            // RocksDB still refuses to write. Keep waiting if the cause is a lack of space, unless space has been free
-            // for longer than `RESUME_TIMEOUT`. Any other error is fatal.
+            // RocksDB still refuses to write. Keep waiting if the cause is a lack of space, unless
+            // space has been free for longer than `RESUME_TIMEOUT`. Any other error is fatal.
             Err(error) => {
                 let is_stuck = self.has_had_space_for_long();
                 let mut state = self.state.lock();
@@ -588,7 +604,8 @@ impl GroupCommit {
         }
     }
 
-    /// Checks the free space, and returns whether all checks for more than [`RESUME_TIMEOUT`] have found enough.
+    /// Checks the free space, and returns whether all checks for more than [`RESUME_TIMEOUT`] have
+    /// found enough.
     fn has_had_space_for_long(&self) -> bool {
         let has_space = !is_low_on_space(&self.dir);
         let mut state = self.state.lock();
@@ -596,8 +613,8 @@ impl GroupCommit {
         state.space_since.is_some_and(|since| since.elapsed() > RESUME_TIMEOUT)
     }
 
-    /// Writes the batches that were queued in memory while the disk was full or slow, oldest first. Batches that arrive
-    /// meanwhile are added to the same queue.
+    /// Writes the batches that were queued in memory while the disk was full or slow, oldest first.
+    /// Batches that arrive meanwhile are added to the same queue.
     fn drain(&self) {
         loop {
             let mut state = self.state.lock();
@@ -607,8 +624,8 @@ impl GroupCommit {
             };
             let mark = state.take_mark();
             drop(state);
-            // Use the default write options, with which RocksDB may block until a memtable is flushed. Writers' threads
-            // must not block, but this code runs on the sync thread.
+            // Use the default write options, with which RocksDB may block until a memtable is
+            // flushed. Writers' threads must not block, but this code runs on the sync thread.
             match self.put(&batch, mark, &WriteOptions::default()) {
                 Ok(()) => self.on_logged(notification),
                 Err(error) => {
@@ -663,8 +680,8 @@ impl GroupCommit {
 }
 
 impl State {
-    /// Returns the sync marker (the sequence number of the last durable write) to store with the next write, if that
-    /// number has advanced since the last marker.
+    /// Returns the sync marker (the sequence number of the last durable write) to store with the
+    /// next write, if that number has advanced since the last marker.
     fn take_mark(&mut self) -> Option<u64> {
         let has_advanced = self.synced_sequence > self.marked_sequence;
         has_advanced.then(|| {

@@ -5,9 +5,10 @@ use std::collections::VecDeque;
 use crate::batch::Batch;
 use crate::group_commit::Callback;
 
-/// Maximum total size and number of the batches that wait in memory. These limits should rarely be reached: while the
-/// disk is full, new work is rejected, so only work that was already accepted adds batches. The limits are large enough
-/// for an agent that checkpoints large tasks several times during one slow sync.
+/// Maximum total size and number of the batches that wait in memory. These limits should rarely be
+/// reached: while the disk is full, new work is rejected, so only work that was already accepted
+/// adds batches. The limits are large enough for an agent that checkpoints large tasks several
+/// times during one slow sync.
 ///
 /// An empty queue accepts a batch of any size, because that batch's memory is already allocated.
 const HELD_BYTES_MAX: usize = 128 << 20;
@@ -47,8 +48,8 @@ impl HeldBatches {
         self.batches.len()
     }
 
-    /// Queues a batch with the notification that its writer requested. If the queue is full, drops the batch and
-    /// returns `notification` as the error.
+    /// Queues a batch with the notification that its writer requested. If the queue is full, drops
+    /// the batch and returns `notification` as the error.
     pub fn push(
         &mut self,
         batch: Batch,

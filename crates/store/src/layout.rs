@@ -1,19 +1,22 @@
 //! The expected kind, format and column families of a store.
 
-/// The kind, format version and column families of a store. A store records its kind and version when it is
-/// created, and opening the store checks both. An agent therefore never opens a master's store, and an old binary
-/// never opens a newer format.
+/// The kind, format version and column families of a store. A store records its kind and version
+/// when it is created, and opening the store checks both. An agent therefore never opens a master's
+/// store, and an old binary never opens a newer format.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Layout {
-    /// The kind of daemon that owns the store, such as `master`; one word of lowercase letters and `-`.
+    /// The kind of daemon that owns the store, such as `master`; one word of lowercase letters and
+    /// `-`.
     pub kind: &'static str,
-    /// The newest format that this binary reads. Raise it when older binaries can no longer read the data.
+    /// The newest format that this binary reads. Raise it when older binaries can no longer read
+    /// the data.
     pub version: u32,
     /// The format version that a newly created store gets; defaults to `version`.
     /// [`Batch::add_format`](crate::Batch::add_format) raises a store's version later.
     pub initial_version: u32,
-    /// Names of the column families. Opening a store creates missing families and keeps unlisted families. Add new
-    /// names at the end, because a repair identifies families by their position in this list.
+    /// Names of the column families. Opening a store creates missing families and keeps unlisted
+    /// families. Add new names at the end, because a repair identifies families by their position
+    /// in this list.
     pub families: Vec<&'static str>,
 }
 
@@ -27,8 +30,8 @@ impl Layout {
         Self { kind, version, initial_version: version, families }
     }
 
-    /// Sets the format version that a newly created store gets. Use it for a daemon that can read a newer format, but
-    /// keeps writing an older format until the store is explicitly upgraded.
+    /// Sets the format version that a newly created store gets. Use it for a daemon that can read a
+    /// newer format, but keeps writing an older format until the store is explicitly upgraded.
     #[must_use]
     pub fn with_initial_version(mut self, version: u32) -> Self {
         self.initial_version = version;
@@ -36,24 +39,25 @@ impl Layout {
     }
 }
 
-/// Key of the format marker in RocksDB's default column family, which is reserved for this crate. The value is
-/// `<version in decimal> <kind>` in ASCII. It is synced at creation, and rewritten when the format is raised.
+/// Key of the format marker in RocksDB's default column family, which is reserved for this crate.
+/// The value is `<version in decimal> <kind>` in ASCII. It is synced at creation, and rewritten
+/// when the format is raised.
 pub(crate) const FORMAT_KEY: &[u8] = b"mezzo.format";
 
 /// Key of the owner: the first value passed to [`Store::claim`](crate::Store::claim), in UTF-8.
 pub(crate) const OWNER_KEY: &[u8] = b"mezzo.owner";
 
-/// Key of the sync marker. Its value is the sequence number of the last durable write (8 bytes, big-endian). The marker
-/// is always the first change in its batch. If the write-ahead log is damaged, a later marker tells whether the damaged
-/// writes had already been synced.
+/// Key of the sync marker. Its value is the sequence number of the last durable write (8 bytes,
+/// big-endian). The marker is always the first change in its batch. If the write-ahead log is
+/// damaged, a later marker tells whether the damaged writes had already been synced.
 pub(crate) const SYNCED_KEY: &[u8] = b"mezzo.synced";
 
 pub(crate) fn synced_value(sequence: u64) -> [u8; 8] {
     sequence.to_be_bytes()
 }
 
-/// The format marker: a record in every store that names the store's format version and the kind of daemon that owns
-/// the store.
+/// The format marker: a record in every store that names the store's format version and the kind of
+/// daemon that owns the store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Marker {
     pub version: u32,
@@ -61,7 +65,8 @@ pub(crate) struct Marker {
 }
 
 impl Marker {
-    /// Returns the format marker (daemon kind and format version) for a new store with this `layout`.
+    /// Returns the format marker (daemon kind and format version) for a new store with this
+    /// `layout`.
     pub fn of(layout: &Layout) -> Self {
         Self { version: layout.initial_version, kind: layout.kind.to_owned() }
     }

@@ -1,10 +1,12 @@
-//! Merges batches, so that a writer's backlog grows with the number of keys instead of the number of writes.
+//! Merges batches, so that a writer's backlog grows with the number of keys instead of the number
+//! of writes.
 
 use std::collections::HashSet;
 
 use crate::batch::{Batch, BatchOp};
 
-/// Size below which overwritten changes are kept, because removing them would free too little memory.
+/// Size below which overwritten changes are kept, because removing them would free too little
+/// memory.
 const SMALL_BYTES: usize = 1 << 20;
 
 /// A sequence of batches, combined into one batch with the same result.
@@ -18,8 +20,8 @@ pub struct MergedBatch {
 }
 
 impl MergedBatch {
-    /// Appends `batch`. Removes overwritten changes whenever the size has doubled, so the cost per change is constant
-    /// on average.
+    /// Appends `batch`. Removes overwritten changes whenever the size has doubled, so the cost per
+    /// change is constant on average.
     pub fn append(&mut self, batch: Batch) {
         self.bytes += batch.bytes();
         self.batch.append(batch);

@@ -16,8 +16,8 @@ use crate::layout::{FORMAT_KEY, Layout, Marker};
 use crate::tuning;
 use crate::wal;
 
-/// Opens or creates the database and checks its format marker. Rejects directories with other content. On a
-/// full disk, deletes the reserve file and retries.
+/// Opens or creates the database and checks its format marker. Rejects directories with other
+/// content. On a full disk, deletes the reserve file and retries.
 pub(crate) fn open(dir: &Path, layout: &Layout) -> Result<DB, OpenError> {
     match try_open(dir, layout) {
         Err(OpenError::OutOfSpace { .. }) if disk_space::release_reserve(dir) => {
@@ -27,8 +27,8 @@ pub(crate) fn open(dir: &Path, layout: &Layout) -> Result<DB, OpenError> {
     }
 }
 
-/// Opens an existing database for reading only, which needs no disk space. Also returns the locked file that keeps
-/// other processes out, because RocksDB takes no lock in this mode.
+/// Opens an existing database for reading only, which needs no disk space. Also returns the locked
+/// file that keeps other processes out, because RocksDB takes no lock in this mode.
 pub(crate) fn open_read_only(dir: &Path, layout: &Layout) -> Result<(DB, File), OpenError> {
     let lock = lock(dir)?;
     let engine_error = |error| OpenError::from_engine(dir.to_owned(), layout.kind, error);
@@ -40,7 +40,8 @@ pub(crate) fn open_read_only(dir: &Path, layout: &Layout) -> Result<(DB, File), 
     Ok((db, lock))
 }
 
-/// Deletes the files of the store in `dir`, even if the store is damaged. The directory stays, because it may be a mount point.
+/// Deletes the files of the store in `dir`, even if the store is damaged. The directory stays,
+/// because it may be a mount point.
 ///
 /// # Errors
 /// Another process has opened the store, or a file cannot be deleted.
@@ -114,7 +115,8 @@ fn families(mut names: Vec<String>, layout: &Layout) -> Vec<ColumnFamilyDescript
     names.into_iter().map(describe).collect()
 }
 
-/// Ensures that `dir` is a directory that is empty or holds a database. Returns whether it holds a database.
+/// Ensures that `dir` is a directory that is empty or holds a database. Returns whether it holds a
+/// database.
 fn prepare_directory(dir: &Path) -> Result<bool, OpenError> {
     let io_error = |source| OpenError::from_io(dir.to_owned(), source);
     match fs::metadata(dir) {
@@ -147,8 +149,9 @@ fn prepare_directory(dir: &Path) -> Result<bool, OpenError> {
     }
 }
 
-/// Returns whether a file of this name may come from `mkfs`, or from an interrupted creation of the database.
-/// RocksDB writes the file `CURRENT` last, so an interrupted creation does not leave that file.
+/// Returns whether a file of this name may come from `mkfs`, or from an interrupted creation of the
+/// database. RocksDB writes the file `CURRENT` last, so an interrupted creation does not leave that
+/// file.
 fn is_left_by_creation(name: &str) -> bool {
     matches!(name, "LOCK" | "LOG" | "IDENTITY" | "lost+found" | disk_space::RESERVE_NAME)
         || ["LOG.old.", "MANIFEST-", "OPTIONS-"].iter().any(|prefix| name.starts_with(prefix))
@@ -159,7 +162,8 @@ fn is_left_by_creation(name: &str) -> bool {
 fn check_marker(db: &DB, dir: &Path, layout: &Layout) -> Result<(), OpenError> {
     let engine_error = |error| OpenError::from_engine(dir.to_owned(), layout.kind, error);
     let Some(value) = db.get(FORMAT_KEY).map_err(engine_error)? else {
-        // A database without a format marker is accepted only if it is empty, as after an interrupted creation.
+        // A database without a format marker is accepted only if it is empty, as after an
+        // interrupted creation.
         if db.latest_sequence_number() != 0 {
             return Err(OpenError::NotAStore {
                 dir: dir.to_owned(),
@@ -179,8 +183,8 @@ fn check_marker(db: &DB, dir: &Path, layout: &Layout) -> Result<(), OpenError> {
     check_compatible(marker, dir, layout)
 }
 
-/// Checks the store's format marker against `layout`. Fails if the store belongs to another kind of daemon, or has a
-/// newer format than this binary supports.
+/// Checks the store's format marker against `layout`. Fails if the store belongs to another kind of
+/// daemon, or has a newer format than this binary supports.
 pub(crate) fn check_compatible(
     marker: Marker,
     dir: &Path,
@@ -203,8 +207,8 @@ pub(crate) fn check_compatible(
     Ok(())
 }
 
-/// Describes the process that holds the lock on `dir`. Reads `/proc/locks` instead of the lock file, because
-/// closing that file would release a POSIX record lock held by this process.
+/// Describes the process that holds the lock on `dir`. Reads `/proc/locks` instead of the lock
+/// file, because closing that file would release a POSIX record lock held by this process.
 pub(crate) fn lock_holder(dir: &Path) -> String {
     let holder = fs::metadata(dir.join("LOCK"))
         .ok()
@@ -219,9 +223,9 @@ pub(crate) fn lock_holder(dir: &Path) -> String {
     }
 }
 
-/// Returns the pid that holds a POSIX write lock on `inode`. `locks` is the text of `/proc/locks`, whose lines look
-/// like `1: POSIX  ADVISORY  WRITE 4711 fe:00:1048602 0 EOF`. Lines of processes that only wait for a lock have `->`
-/// after the first field, and are skipped.
+/// Returns the pid that holds a POSIX write lock on `inode`. `locks` is the text of `/proc/locks`,
+/// whose lines look like `1: POSIX  ADVISORY  WRITE 4711 fe:00:1048602 0 EOF`. Lines of processes
+/// that only wait for a lock have `->` after the first field, and are skipped.
 fn holder_of_inode(locks: &str, inode: u64) -> Option<u32> {
     let inode = inode.to_string();
     locks.lines().find_map(|line| {

@@ -21,8 +21,8 @@ pub struct RepairReport {
     pub consequences: Vec<String>,
     /// The new path of the damaged store, if it was replaced.
     pub replaced: Option<PathBuf>,
-    /// Advice on what the operator should do instead of repairing the store. Set if using a repaired store would be
-    /// unsafe.
+    /// Advice on what the operator should do instead of repairing the store. Set if using a
+    /// repaired store would be unsafe.
     pub alternative: Option<String>,
 }
 

@@ -1,9 +1,9 @@
 //! Recovers the readable records of a damaged store and builds a new store from them.
 //!
-//! The damaged data is never modified. [`Salvage::read`] only reads, and [`Salvage::replace`] builds a new store and
-//! swaps the directories atomically. RocksDB's own repair loses column families that exist only in the write-ahead log.
-//! That repair therefore runs only on a copy, to find the SST files if RocksDB's manifest, which lists them, is
-//! damaged.
+//! The damaged data is never modified. [`Salvage::read`] only reads, and [`Salvage::replace`]
+//! builds a new store and swaps the directories atomically. RocksDB's own repair loses column
+//! families that exist only in the write-ahead log. That repair therefore runs only on a copy, to
+//! find the SST files if RocksDB's manifest, which lists them, is damaged.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -69,7 +69,8 @@ pub struct Salvage {
 }
 
 impl Salvage {
-    /// Reads all readable records of the closed store in `dir`. Temporary files go into a sibling directory.
+    /// Reads all readable records of the closed store in `dir`. Temporary files go into a sibling
+    /// directory.
     ///
     /// # Errors
     /// The store is missing, in use or of another kind, or it could not be copied.
@@ -110,8 +111,8 @@ impl Salvage {
         self.families.get_mut(name)
     }
 
-    /// Replaces the damaged store with a new store of the recovered records. Returns the new path of the
-    /// damaged store.
+    /// Replaces the damaged store with a new store of the recovered records. Returns the new path
+    /// of the damaged store.
     ///
     /// # Errors
     /// The new store could not be written. The damaged store then stays in place.
@@ -119,8 +120,8 @@ impl Salvage {
         self.replace_and_keep(dir, layout, "damaged")
     }
 
-    /// Like [`Salvage::replace`], but the caller chooses the name under which the old store is kept:
-    /// `<dir>.<suffix>-<number>` instead of `<dir>.damaged-<number>`.
+    /// Like [`Salvage::replace`], but the caller chooses the name under which the old store is
+    /// kept: `<dir>.<suffix>-<number>` instead of `<dir>.damaged-<number>`.
     ///
     /// # Errors
     /// See [`Salvage::replace`].
@@ -153,8 +154,8 @@ impl Salvage {
         drop(store);
         let metadata = fs::metadata(dir).map_err(file_error(dir))?;
         fs::set_permissions(&new_dir, metadata.permissions()).map_err(file_error(&new_dir))?;
-        // Swap the old and the new directory atomically. If a crash left no store at `dir`, the daemon would assume
-        // that it is starting for the first time.
+        // Swap the old and the new directory atomically. If a crash left no store at `dir`, the
+        // daemon would assume that it is starting for the first time.
         renameat2(AT_FDCWD, &new_dir, AT_FDCWD, dir, RenameFlags::RENAME_EXCHANGE)
             .map_err(|errno| file_error(dir)(errno.into()))?;
         let mut number = 1;
@@ -187,8 +188,8 @@ impl Salvage {
         Ok(self.damage.len() == before)
     }
 
-    /// Recovers records by running RocksDB's repair on a copy of the SST files, and by replaying the write-ahead logs.
-    /// Does not overwrite records that were recovered earlier.
+    /// Recovers records by running RocksDB's repair on a copy of the SST files, and by replaying
+    /// the write-ahead logs. Does not overwrite records that were recovered earlier.
     fn recover_from_files(&mut self, dir: &Path, layout: &Layout) -> Result<(), SalvageError> {
         let copy = sibling_path(dir, "salvage");
         remove_leftover(&copy)?;
@@ -226,8 +227,8 @@ impl Salvage {
         for family in &layout.families {
             let Some(handle) = db.cf_handle(family) else { continue };
             let records = self.families.entry(family).or_default();
-            // Scan forwards and backwards, each time up to the first damaged block. Only the records between two
-            // damaged blocks are lost.
+            // Scan forwards and backwards, each time up to the first damaged block. Only the
+            // records between two damaged blocks are lost.
             let mut read_error = None;
             for mode in [IteratorMode::Start, IteratorMode::End] {
                 for item in db.iterator_cf(handle, mode) {
@@ -255,7 +256,8 @@ impl Salvage {
 
     /// Replays the write-ahead logs.
     fn replay(&mut self, dir: &Path, layout: &Layout) {
-        // RocksDB numbers the column families from 1 in order of creation, which is their order in the layout.
+        // RocksDB numbers the column families from 1 in order of creation, which is their order in
+        // the layout.
         let name = |number: u32| layout.families.get((number as usize).checked_sub(1)?).copied();
         for path in wal::files(dir).unwrap_or_default() {
             let Ok(bytes) = fs::read(&path) else {
@@ -288,8 +290,8 @@ impl Salvage {
     }
 }
 
-/// Returns RocksDB options for reading a damaged store. They tolerate corruption, and create no missing database or
-/// column family.
+/// Returns RocksDB options for reading a damaged store. They tolerate corruption, and create no
+/// missing database or column family.
 fn options() -> Options {
     let mut options = tuning::database();
     options.create_if_missing(false);
@@ -368,8 +370,8 @@ fn sibling_path(dir: &Path, suffix: &str) -> PathBuf {
     dir.with_file_name(name)
 }
 
-/// Removes a temporary directory that an interrupted repair may have left. This is safe because only a repair creates
-/// directories with such a name (`<store>.salvage`, `<store>.repaired`).
+/// Removes a temporary directory that an interrupted repair may have left. This is safe because
+/// only a repair creates directories with such a name (`<store>.salvage`, `<store>.repaired`).
 fn remove_leftover(dir: &Path) -> Result<(), SalvageError> {
     match fs::remove_dir_all(dir) {
         Err(source) if source.kind() != io::ErrorKind::NotFound => {
@@ -379,8 +381,8 @@ fn remove_leftover(dir: &Path) -> Result<(), SalvageError> {
     }
 }
 
-/// Copies the SST files of a store, but not its write-ahead logs. The logs are replayed separately, because RocksDB's
-/// repair drops column families that have no SST file.
+/// Copies the SST files of a store, but not its write-ahead logs. The logs are replayed separately,
+/// because RocksDB's repair drops column families that have no SST file.
 fn copy_tables(from: &Path, to: &Path) -> io::Result<()> {
     fs::DirBuilder::new().mode(0o700).create(to)?;
     for entry in fs::read_dir(from)? {

@@ -1,8 +1,8 @@
-//! An in-memory disk for simulations. It tracks syncs, and can lose power, fill up, fail, or kill the process
-//! during a write.
+//! An in-memory disk for simulations. It tracks syncs, and can lose power, fill up, fail, or kill
+//! the process during a write.
 //!
-//! [`Store::open_simulated`](crate::Store::open_simulated) opens a store on it with exactly the guarantees of
-//! the RocksDB store:
+//! [`Store::open_simulated`](crate::Store::open_simulated) opens a store on it with exactly the
+//! guarantees of the RocksDB store:
 //! - Batches are atomic and ordered.
 //! - A process crash loses no written batch.
 //! - A power loss loses any number of the newest unsynced batches; a torn batch counts as lost.
@@ -52,7 +52,8 @@ struct State {
 pub struct SimulatedCrash;
 
 impl Disk {
-    /// Creates an empty disk. The store reports `dir` as its directory, where callers may put their own files.
+    /// Creates an empty disk. The store reports `dir` as its directory, where callers may put their
+    /// own files.
     pub fn new(dir: impl Into<PathBuf>) -> Self {
         Self { dir: dir.into().into(), state: Arc::default() }
     }
@@ -62,15 +63,17 @@ impl Disk {
         self.state.lock().unsynced.len()
     }
 
-    /// Simulates a power loss. The oldest `kept` unsynced batches survive, and the newer batches are lost.
+    /// Simulates a power loss. The oldest `kept` unsynced batches survive, and the newer batches
+    /// are lost.
     pub fn lose_power(&self, kept: usize) {
         let State { visible, synced, unsynced, .. } = &mut *self.state.lock();
         unsynced.drain(..).take(kept).for_each(|batch| synced.apply(batch));
         *visible = Arc::new(synced.clone());
     }
 
-    /// Sets whether the disk is reported as too full for new work. Writes still succeed. On a full disk the real store
-    /// queues writes in memory and blocks syncs; a simulation that needs this delay must add it itself.
+    /// Sets whether the disk is reported as too full for new work. Writes still succeed. On a full
+    /// disk the real store queues writes in memory and blocks syncs; a simulation that needs this
+    /// delay must add it itself.
     pub fn set_full(&self, full: bool) {
         self.state.lock().full = full;
     }
@@ -91,8 +94,8 @@ impl Disk {
         (state.full, state.failing, state.steps_until_crash) = (false, false, None);
     }
 
-    /// Simulates a crash by unwinding with [`SimulatedCrash`] after `steps` more steps. There is a step before each
-    /// write, after each write, and after each sync. `None` cancels the crash.
+    /// Simulates a crash by unwinding with [`SimulatedCrash`] after `steps` more steps. There is a
+    /// step before each write, after each write, and after each sync. `None` cancels the crash.
     pub fn die_after(&self, steps: Option<u32>) {
         self.state.lock().steps_until_crash = steps;
     }
@@ -148,8 +151,9 @@ impl Disk {
         Err(WriteError::Failed { dir: self.dir.to_path_buf(), source })
     }
 
-    /// Counts one step of a write or sync, and simulates a crash if [`Disk::die_after`] has scheduled the crash for
-    /// this step. The crash unwinds the stack, so the lock is released first.
+    /// Counts one step of a write or sync, and simulates a crash if [`Disk::die_after`] has
+    /// scheduled the crash for this step. The crash unwinds the stack, so the lock is released
+    /// first.
     fn step(&self) {
         let mut state = self.state.lock();
         state.steps += 1;

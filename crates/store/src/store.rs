@@ -47,8 +47,8 @@ struct Rocks {
     sync_thread: Mutex<Option<JoinHandle<()>>>,
 }
 
-/// Returns early with the simulated disk's result, if the store uses that disk. Expands to nothing in release
-/// builds.
+/// Returns early with the simulated disk's result, if the store uses that disk. Expands to nothing
+/// in release builds.
 macro_rules! simulated {
     ($store:ident, $disk:ident => $answer:expr) => {
         #[cfg(any(test, feature = "simulated"))]
@@ -59,15 +59,16 @@ macro_rules! simulated {
 }
 
 impl Store {
-    /// Opens the store in `dir`. Creates the directory, the column families and the format marker if they are missing.
-    /// Blocks while the write-ahead log, at most tens of MiB, is replayed.
+    /// Opens the store in `dir`. Creates the directory, the column families and the format marker
+    /// if they are missing. Blocks while the write-ahead log, at most tens of MiB, is replayed.
     pub fn open(dir: impl AsRef<Path>, layout: &Layout) -> Result<Self, OpenError> {
         let dir = dir.as_ref();
         Self::start(GroupCommit::new(open::open(dir, layout)?, dir.to_owned()))
     }
 
-    /// Like [`Store::open`], but also opens an existing store if its disk is too full for that. Such a store can be
-    /// read, and holds all writes in memory. Once the disk has space, the writes fail with [`WriteError::Reopen`].
+    /// Like [`Store::open`], but also opens an existing store if its disk is too full for that.
+    /// Such a store can be read, and holds all writes in memory. Once the disk has space, the
+    /// writes fail with [`WriteError::Reopen`].
     pub fn open_or_wait_for_space(
         dir: impl AsRef<Path>,
         layout: &Layout,
@@ -79,7 +80,8 @@ impl Store {
         };
         match open::open_read_only(dir, layout) {
             Ok((db, lock)) => Self::start(GroupCommit::read_only(db, dir.to_owned(), lock)),
-            // The store or one of its column families does not exist yet, and creating it needs space.
+            // The store or one of its column families does not exist yet, and creating it needs
+            // space.
             Err(OpenError::Directory { .. } | OpenError::Engine { .. }) => Err(space_error),
             Err(error) => Err(error),
         }
@@ -126,8 +128,8 @@ impl Store {
         Ok(value.map(|value| String::from_utf8_lossy(&value).into_owned()))
     }
 
-    /// Durably records `owner`, such as a cluster id or an agent id. Fails if the store already has a different
-    /// owner.
+    /// Durably records `owner`, such as a cluster id or an agent id. Fails if the store already has
+    /// a different owner.
     pub fn claim(&self, owner: &str) -> Result<(), ClaimError> {
         match self.owner()? {
             Some(found) if found == owner => Ok(()),
@@ -144,12 +146,12 @@ impl Store {
         }
     }
 
-    /// Writes `batch` without waiting for the disk. On return, the batch is visible to readers and survives a
-    /// crash of this process. A power loss within [`FLUSH_INTERVAL`](crate::FLUSH_INTERVAL) may lose it and all
-    /// later writes.
+    /// Writes `batch` without waiting for the disk. On return, the batch is visible to readers and
+    /// survives a crash of this process. A power loss within
+    /// [`FLUSH_INTERVAL`](crate::FLUSH_INTERVAL) may lose it and all later writes.
     ///
-    /// While the disk is full or slow, the batch is instead held in memory and written later, in order. Use
-    /// [`Store::write_or_hold`] to find out when that happens.
+    /// While the disk is full or slow, the batch is instead held in memory and written later, in
+    /// order. Use [`Store::write_or_hold`] to find out when that happens.
     pub fn write(&self, batch: Batch) -> Result<(), WriteError> {
         simulated!(self, disk => disk.write(batch));
         if self.group().log(batch, WriteNotification::None)?.is_some() {
@@ -158,17 +160,18 @@ impl Store {
         Ok(())
     }
 
-    /// Like [`Store::write`], but schedules no sync. The batch becomes durable only when another write causes a sync.
-    /// Use it for data that can be rebuilt from synced data after a power loss.
+    /// Like [`Store::write`], but schedules no sync. The batch becomes durable only when another
+    /// write causes a sync. Use it for data that can be rebuilt from synced data after a power
+    /// loss.
     pub fn write_derived(&self, batch: Batch) -> Result<(), WriteError> {
         simulated!(self, disk => disk.write(batch));
         self.group().log(batch, WriteNotification::None)?;
         Ok(())
     }
 
-    /// Like [`Store::write`], but reports whether the batch was written, or queued in memory because the disk is full
-    /// or slow. For a queued batch, `callback` runs once the batch is in the write-ahead log. The callback must not
-    /// block or panic.
+    /// Like [`Store::write`], but reports whether the batch was written, or queued in memory
+    /// because the disk is full or slow. For a queued batch, `callback` runs once the batch is in
+    /// the write-ahead log. The callback must not block or panic.
     pub fn write_or_hold(
         &self,
         batch: Batch,
@@ -181,18 +184,18 @@ impl Store {
         Ok(Progress::Logged)
     }
 
-    /// Writes `batch` and returns a ticket that resolves when the batch is durable. The batch is visible to readers
-    /// immediately, unless it is queued in memory because the disk is full or slow. An error means that the batch was
-    /// not written.
+    /// Writes `batch` and returns a ticket that resolves when the batch is durable. The batch is
+    /// visible to readers immediately, unless it is queued in memory because the disk is full or
+    /// slow. An error means that the batch was not written.
     pub fn write_synced(&self, batch: Batch) -> Result<Ticket, WriteError> {
         let (ticket, complete) = ticket::ticket();
         self.write_synced_then(batch, complete)?;
         Ok(ticket)
     }
 
-    /// Like [`Store::write_synced`], with a callback instead of a ticket. The callback runs on the sync thread
-    /// or in a [`Store::write_and_sync`] call, and must not block or panic. Callbacks for one thread's writes
-    /// run in order.
+    /// Like [`Store::write_synced`], with a callback instead of a ticket. The callback runs on the
+    /// sync thread or in a [`Store::write_and_sync`] call, and must not block or panic. Callbacks
+    /// for one thread's writes run in order.
     pub fn write_synced_then(
         &self,
         batch: Batch,
@@ -205,14 +208,16 @@ impl Store {
         Ok(())
     }
 
-    /// Writes `batch` and syncs on the calling thread. This saves two context switches for a caller that would block
-    /// anyway. The sync also covers the batches of other waiting writers. On a full disk, blocks until there is space.
+    /// Writes `batch` and syncs on the calling thread. This saves two context switches for a caller
+    /// that would block anyway. The sync also covers the batches of other waiting writers. On a
+    /// full disk, blocks until there is space.
     pub fn write_and_sync(&self, batch: Batch) -> Result<(), WriteError> {
         self.write_unsynced(batch)?.wait()
     }
 
-    /// Writes `batch` and lets the caller decide later how to sync it. The batch is visible to readers immediately,
-    /// unless it is queued in memory because the disk is full or slow. An error means that the batch was not written.
+    /// Writes `batch` and lets the caller decide later how to sync it. The batch is visible to
+    /// readers immediately, unless it is queued in memory because the disk is full or slow. An
+    /// error means that the batch was not written.
     pub fn write_unsynced(&self, batch: Batch) -> Result<UnsyncedWrite, WriteError> {
         simulated!(self, disk => disk.write(batch).map(|()| UnsyncedWrite::simulated(disk.clone())));
         let (ticket, complete) = ticket::ticket();
@@ -224,20 +229,23 @@ impl Store {
         ))
     }
 
-    /// Checks that there is enough disk space to accept and finish new work, such as a task launch. Costs one system
-    /// call. The check is only advice to the caller: the store still accepts writes after a failed check.
+    /// Checks that there is enough disk space to accept and finish new work, such as a task launch.
+    /// Costs one system call. The check is only advice to the caller: the store still accepts
+    /// writes after a failed check.
     pub fn check_disk_space(&self) -> Result<(), Shortage> {
         simulated!(self, disk => disk.check_disk_space());
         self.group().check_disk_space()
     }
 
-    /// Returns whether writes are held in memory until the disk has space again. Costs no system call.
+    /// Returns whether writes are held in memory until the disk has space again. Costs no system
+    /// call.
     pub fn is_full(&self) -> bool {
         self.group().is_full()
     }
 
-    /// Returns details if a sync has been running for a second or more, or if the latest sync took that long. This is
-    /// only information: unlike a lack of space, a slow disk does not make `check_disk_space` reject new work.
+    /// Returns details if a sync has been running for a second or more, or if the latest sync took
+    /// that long. This is only information: unlike a lack of space, a slow disk does not make
+    /// `check_disk_space` reject new work.
     pub fn slowness(&self) -> Option<Slowness> {
         self.group().slowness()
     }
@@ -247,8 +255,8 @@ impl Store {
         self.group().failure()
     }
 
-    /// Reports the duration of every sync to `observer`, which must not block or panic. Only the first observer
-    /// is kept.
+    /// Reports the duration of every sync to `observer`, which must not block or panic. Only the
+    /// first observer is kept.
     pub fn observe_syncs(&self, observer: impl Fn(Duration) + Send + Sync + 'static) {
         self.group().observe(Box::new(observer));
     }
@@ -261,8 +269,8 @@ impl Store {
             .map_err(|error| view::read_error(self.dir(), error))
     }
 
-    /// Iterates in key order over the records whose key starts with `prefix`. An empty prefix selects the whole column
-    /// family.
+    /// Iterates in key order over the records whose key starts with `prefix`. An empty prefix
+    /// selects the whole column family.
     pub fn scan(&self, family: &str, prefix: impl AsRef<[u8]>) -> Scan<'_> {
         simulated!(self, disk => disk.tables().scan(family, prefix.as_ref()).into());
         view::scan(&self.group().db, self.dir(), family, view::bounds_of_prefix(prefix.as_ref()))
@@ -307,8 +315,8 @@ impl Drop for Rocks {
     fn drop(&mut self) {
         self.group.stop();
         let sync_thread = self.sync_thread.get_mut().take();
-        // A callback on the sync thread may drop the last handle of the store. The thread cannot join itself, so skip
-        // the join in that case; the thread exits right afterwards.
+        // A callback on the sync thread may drop the last handle of the store. The thread cannot
+        // join itself, so skip the join in that case; the thread exits right afterwards.
         if let Some(sync_thread) = sync_thread
             .filter(|sync_thread| sync_thread.thread().id() != std::thread::current().id())
             && sync_thread.join().is_err()

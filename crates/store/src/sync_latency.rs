@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 /// Duration from which a sync counts as slow. A healthy disk takes milliseconds.
 const SLOW_SYNC: Duration = Duration::from_secs(1);
 
-/// Time for which the disk still counts as slow after a slow sync has ended, unless a fast sync follows sooner. This is
-/// also the minimum interval between warnings about a slow disk.
+/// Time for which the disk still counts as slow after a slow sync has ended, unless a fast sync
+/// follows sooner. This is also the minimum interval between warnings about a slow disk.
 const SLOWNESS_WINDOW: Duration = Duration::from_secs(60);
 
 /// Details of a slow disk, displayed as a message for operators.
@@ -51,7 +51,8 @@ impl SyncLatency {
         self.running.push(now);
     }
 
-    /// Records the end of the sync that started at `began`. Returns whether to log that the disk has recovered.
+    /// Records the end of the sync that started at `began`. Returns whether to log that the disk
+    /// has recovered.
     pub fn end(&mut self, began: Instant, now: Instant) -> bool {
         if let Some(index) = self.running.iter().position(|other| *other == began) {
             self.running.swap_remove(index);

@@ -1,5 +1,5 @@
-//! Single-process tests of the store. Tests of locks, `kill -9`, and full or read-only file systems are in
-//! `tests/processes.rs`.
+//! Single-process tests of the store. Tests of locks, `kill -9`, and full or read-only file systems
+//! are in `tests/processes.rs`.
 
 use std::cell::Cell;
 use std::fs;
@@ -150,8 +150,8 @@ fn derived_writes_cause_no_sync() {
     store.write_and_sync(Batch::new().put(NUMBERS, "a", "1")).expect("syncs");
     store.write_derived(Batch::new().put(NUMBERS, "b", "2")).expect("writes");
     assert_eq!(store.get(NUMBERS, "b").expect("reads").as_deref(), Some(&b"2"[..]));
-    // Closing the store would run a sync if one were scheduled. The count stays at 1, which shows that `write_derived`
-    // scheduled no sync.
+    // Closing the store would run a sync if one were scheduled. The count stays at 1, which shows
+    // that `write_derived` scheduled no sync.
     drop(store);
     assert_eq!(syncs.load(Ordering::Relaxed), 1);
     assert_eq!(keys(&open(dir.path()), NUMBERS, ""), ["a", "b"]);
@@ -172,7 +172,8 @@ fn synchronous_write_also_syncs_waiting_writers() {
     blocked_receiver.recv().expect("the first round is over");
     let ticket = store.write_synced(Batch::new().put(NUMBERS, "second", "")).expect("writes");
     store.write_and_sync(Batch::new().put(NUMBERS, "third", "")).expect("syncs");
-    // The sync thread is still blocked, so this ticket resolves only if `write_and_sync` above synced its write too.
+    // The sync thread is still blocked, so this ticket resolves only if `write_and_sync` above
+    // synced its write too.
     ticket.wait().expect("syncs");
     release.send(()).expect("the sync thread waits");
     assert_eq!(store.counts().syncs, 2);
@@ -212,8 +213,8 @@ fn unsynced_writes_are_flushed_once_and_soon() {
         assert!(Instant::now() < deadline, "the writes were never synced");
         std::thread::yield_now();
     }
-    // Expect far fewer syncs than writes. There may be more than one sync, because on a slow machine the writes span
-    // several flush intervals.
+    // Expect far fewer syncs than writes. There may be more than one sync, because on a slow
+    // machine the writes span several flush intervals.
     let counts = store.counts();
     assert_eq!((counts.writes, counts.synced_writes), (1000, 0));
     assert!(counts.syncs < 100, "{counts:?}");
@@ -236,7 +237,8 @@ fn a_callback_may_hold_the_last_handle() {
         })
         .expect("writes");
     hand_over.send(store).expect("the callback should be waiting");
-    // Wait for the sync thread, which now closes the database. RocksDB aborts if the process exits meanwhile.
+    // Wait for the sync thread, which now closes the database. RocksDB aborts if the process exits
+    // meanwhile.
     assert_eq!(Vec::from_iter(outcomes), [true]);
     open(dir.path());
 }
@@ -307,8 +309,8 @@ fn kind_and_format_are_checked() {
         text.contains("has format 2, written by a newer Mezzo; this version reads formats up to 1"),
         "{text}"
     );
-    // A binary that supports a newer format can open the store. Opening the store with a layout that omits a column
-    // family does not remove that family.
+    // A binary that supports a newer format can open the store. Opening the store with a layout
+    // that omits a column family does not remove that family.
     drop(Store::open(dir.path(), &Layout::new("test", 3, [NUMBERS])).expect("opens"));
     drop(open(dir.path()));
 }
@@ -365,7 +367,8 @@ fn a_second_open_in_the_same_process_is_refused_and_does_not_drop_the_lock() {
     open(dir.path());
 }
 
-/// Copies a store as `kill -9` or a power loss would leave it, with its write-ahead log cut to `length` bytes.
+/// Copies a store as `kill -9` or a power loss would leave it, with its write-ahead log cut to
+/// `length` bytes.
 fn copy_with_log_cut(from: &Path, to: &Path, length: u64) {
     for entry in fs::read_dir(from).expect("lists") {
         let path = entry.expect("lists").path();
@@ -402,7 +405,8 @@ fn a_log_torn_anywhere_yields_a_prefix_of_the_writes() {
     }
     let end = log_length(dir.path());
     let cuts = (before..=end).step_by(13).chain(lengths.iter().copied());
-    // Test each cut twice: with the file ending at the cut, and with preallocated zeros after the cut.
+    // Test each cut twice: with the file ending at the cut, and with preallocated zeros after the
+    // cut.
     for (length, padding) in cuts.flat_map(|length| [(length, 0), (length, 1 << 16)]) {
         let torn = TempDir::new().expect("a directory");
         copy_with_log_cut(dir.path(), torn.path(), length);
@@ -452,8 +456,8 @@ fn distinguishes_corrupt_synced_records_from_torn_tail() {
             ends.push(log_length(dir.path()));
         }
         if !synced && store.counts().syncs > 0 {
-            // This round tests damage to unsynced writes, but the store's periodic sync has already synced them. Skip
-            // the round.
+            // This round tests damage to unsynced writes, but the store's periodic sync has already
+            // synced them. Skip the round.
             continue;
         }
         for (number, end) in ends[1..].iter().enumerate() {
@@ -461,8 +465,9 @@ fn distinguishes_corrupt_synced_records_from_torn_tail() {
             copy_with_corrupt_byte(dir.path(), corrupted.path(), ".log", end - 10);
             match Store::open(corrupted.path(), &layout()) {
                 Ok(store) => {
-                    // Opening may succeed only if the store cannot know that the damaged record was synced. That is the
-                    // case for the last records, which no later sync marker covers.
+                    // Opening may succeed only if the store cannot know that the damaged record was
+                    // synced. That is the case for the last records, which no later sync marker
+                    // covers.
                     assert!(
                         !synced || number + 2 >= ends[1..].len(),
                         "synced record {number} was lost silently"
@@ -491,8 +496,8 @@ fn discards_records_after_gap_in_log() {
         store.write_derived(batch).expect("writes");
         log_length(dir.path())
     };
-    // The test later zeroes parts of the write-ahead log. Size the records so that every log block starts with a whole
-    // record. The block after a zeroed part then still looks valid.
+    // The test later zeroes parts of the write-ahead log. Size the records so that every log block
+    // starts with a whole record. The block after a zeroed part then still looks valid.
     let before = write(0, 200);
     let overhead = write(1, 200) - before - 200;
     let begin = (before + 200 + overhead).next_multiple_of(RECORD) + RECORD;
@@ -531,7 +536,8 @@ fn extended_log_file_keeps_all_writes() {
             .sum()
     };
     let mut number = 0_u32;
-    // Keep writing until the store has extended its log file to the preallocated size, which it does only periodically.
+    // Keep writing until the store has extended its log file to the preallocated size, which it
+    // does only periodically.
     while length() < 1 << 20 {
         store.write_and_sync(Batch::new().put(NUMBERS, number.to_be_bytes(), "x")).expect("syncs");
         number += 1;
@@ -547,8 +553,8 @@ fn extended_log_file_keeps_all_writes() {
     assert_eq!(keys_of_numbers(&open(killed.path())), (0..number).collect::<Vec<_>>());
 }
 
-/// Creates a store in which `NUMBERS` has records in SST files and in the write-ahead log, and `NAMES` only in the
-/// log.
+/// Creates a store in which `NUMBERS` has records in SST files and in the write-ahead log, and
+/// `NAMES` only in the log.
 fn create_filled_store(dir: &Path) {
     let store = open(dir);
     store.claim("cluster-1").expect("claims");

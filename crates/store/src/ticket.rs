@@ -9,8 +9,9 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::error::WriteError;
 
-/// The pending outcome of one [`Store::write_synced`](crate::Store::write_synced). Await the ticket, with any
-/// executor, or block with [`Ticket::wait`]. Dropping the ticket does not undo the write.
+/// The pending outcome of one [`Store::write_synced`](crate::Store::write_synced). Await the
+/// ticket, with any executor, or block with [`Ticket::wait`]. Dropping the ticket does not undo the
+/// write.
 #[derive(Debug)]
 #[must_use = "the write is durable only after this ticket has resolved to `Ok`"]
 pub struct Ticket {

@@ -2,8 +2,8 @@
 
 use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, DBRecoveryMode, LogLevel, Options};
 
-/// Size of the block cache that all column families share. Daemons keep their state in memory and rarely read after
-/// startup.
+/// Size of the block cache that all column families share. Daemons keep their state in memory and
+/// rarely read after startup.
 const BLOCK_CACHE_BYTES: usize = 8 << 20;
 
 /// Size of a memtable, and the maximum number of memtables per column family.
@@ -13,11 +13,13 @@ const WRITE_BUFFERS: i32 = 2;
 /// Maximum total size of all memtables.
 const ALL_WRITE_BUFFERS_BYTES: usize = 24 << 20;
 
-/// Total size of the write-ahead log at which RocksDB flushes the column families that still have data in the oldest
-/// log file, so that the file can be deleted. This bounds disk usage and restart time.
+/// Total size of the write-ahead log at which RocksDB flushes the column families that still have
+/// data in the oldest log file, so that the file can be deleted. This bounds disk usage and restart
+/// time.
 const WAL_BYTES: u64 = 32 << 20;
 
-/// Maximum number of SST files that RocksDB keeps open. Bounds its file descriptors and its table cache.
+/// Maximum number of SST files that RocksDB keeps open. Bounds its file descriptors and its table
+/// cache.
 const OPEN_FILES: i32 = 64;
 
 /// Number of RocksDB's background jobs: one flush and one compaction at a time.
@@ -34,14 +36,16 @@ pub(crate) fn database() -> Options {
     let mut options = Options::default();
     options.create_if_missing(true);
     options.create_missing_column_families(true);
-    // After a power loss, the end of the write-ahead log may be partly written or zeroed. `PointInTime` recovers all
-    // records before the first damaged record, and therefore all synced writes. RocksDB's reuse of old log files
-    // (`recycle_log_file_num`) stays off, because a reused file has stale records after its end.
+    // After a power loss, the end of the write-ahead log may be partly written or zeroed.
+    // `PointInTime` recovers all records before the first damaged record, and therefore all synced
+    // writes. RocksDB's reuse of old log files (`recycle_log_file_num`) stays off, because a reused
+    // file has stale records after its end.
     options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
     options.set_paranoid_checks(true);
-    // Flush all column families atomically. To recover from a full disk, RocksDB flushes all column families and starts
-    // a new write-ahead log. Without atomic flushes, a crash at that moment could leave some column families with newer
-    // data than the old, truncated log. RocksDB refuses to open such a store.
+    // Flush all column families atomically. To recover from a full disk, RocksDB flushes all column
+    // families and starts a new write-ahead log. Without atomic flushes, a crash at that moment
+    // could leave some column families with newer data than the old, truncated log. RocksDB refuses
+    // to open such a store.
     options.set_atomic_flush(true);
     options.set_db_write_buffer_size(ALL_WRITE_BUFFERS_BYTES);
     options.set_max_total_wal_size(WAL_BYTES);
@@ -51,7 +55,8 @@ pub(crate) fn database() -> Options {
     options.set_log_level(LogLevel::Warn);
     options.set_max_log_file_size(INFO_LOG_BYTES);
     options.set_keep_log_file_num(INFO_LOGS);
-    // Disable the timers that dump and persist statistics, so that an idle store causes no wake-ups.
+    // Disable the timers that dump and persist statistics, so that an idle store causes no
+    // wake-ups.
     options.set_stats_dump_period_sec(0);
     options.set_stats_persist_period_sec(0);
     options
@@ -69,8 +74,8 @@ pub(crate) fn family(cache: &Cache) -> Options {
     options.set_write_buffer_size(WRITE_BUFFER_BYTES);
     options.set_max_write_buffer_number(WRITE_BUFFERS);
     options.set_block_based_table_factory(&blocks);
-    // Disable compression. RocksDB defaults to Snappy if it was built with Snappy. Packaged builds lack Snappy, but
-    // must be able to read stores that development builds wrote.
+    // Disable compression. RocksDB defaults to Snappy if it was built with Snappy. Packaged builds
+    // lack Snappy, but must be able to read stores that development builds wrote.
     options.set_compression_type(DBCompressionType::None);
     options
 }

@@ -7,8 +7,8 @@ use crate::group_commit::Callback;
 use crate::store::Store;
 use crate::ticket::Ticket;
 
-/// A handle to a batch that [`Store::write_unsynced`](crate::Store::write_unsynced) has written but not synced. If the
-/// handle is dropped, the batch becomes durable with the store's next sync.
+/// A handle to a batch that [`Store::write_unsynced`](crate::Store::write_unsynced) has written but
+/// not synced. If the handle is dropped, the batch becomes durable with the store's next sync.
 #[must_use = "the write is durable only after `wait` has returned `Ok`"]
 pub struct UnsyncedWrite {
     backend: Backend,
@@ -18,7 +18,8 @@ enum Backend {
     Rocks {
         store: Store,
         ticket: Ticket,
-        /// The callback that completes `ticket` after the sync. `None` once a sync has been requested.
+        /// The callback that completes `ticket` after the sync. `None` once a sync has been
+        /// requested.
         callback: Option<Callback>,
     },
     #[cfg(any(test, feature = "simulated"))]
@@ -35,9 +36,9 @@ impl UnsyncedWrite {
         Self { backend: Backend::Simulated(disk) }
     }
 
-    /// Starts syncing the batch on the store's sync thread and returns `true`. That thread calls `on_synced`
-    /// after the sync; `on_synced` must not block or panic. Returns `false` and does nothing if the batch is
-    /// still queued in memory because the disk is full or slow.
+    /// Starts syncing the batch on the store's sync thread and returns `true`. That thread calls
+    /// `on_synced` after the sync; `on_synced` must not block or panic. Returns `false` and does
+    /// nothing if the batch is still queued in memory because the disk is full or slow.
     pub fn begin(&mut self, on_synced: impl FnOnce() + Send + 'static) -> bool {
         match &mut self.backend {
             Backend::Rocks { store, callback, .. } => {
@@ -53,8 +54,9 @@ impl UnsyncedWrite {
         }
     }
 
-    /// Waits until the write is durable. Unless [`begin`](Self::begin) was called, the calling thread syncs for
-    /// all waiters, which saves two context switches. On a full disk, blocks until there is space.
+    /// Waits until the write is durable. Unless [`begin`](Self::begin) was called, the calling
+    /// thread syncs for all waiters, which saves two context switches. On a full disk, blocks until
+    /// there is space.
     pub fn wait(self) -> Result<(), WriteError> {
         match self.backend {
             Backend::Rocks { store, ticket, callback } => {

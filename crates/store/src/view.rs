@@ -94,7 +94,8 @@ impl From<std::sync::Arc<crate::simulated::Tables>> for Snapshot<'_> {
     }
 }
 
-/// Returns a column family's handle. Panics on an unknown family, which is a bug because family names are constants.
+/// Returns a column family's handle. Panics on an unknown family, which is a bug because family
+/// names are constants.
 pub(crate) fn handle<'a>(db: &'a DB, family: &str) -> &'a ColumnFamily {
     match db.cf_handle(family) {
         Some(handle) => handle,

@@ -1,14 +1,16 @@
 //! A parser for RocksDB's write-ahead log.
 //!
-//! RocksDB replays the log up to the first damaged record and discards the rest as a torn tail. That is correct
-//! after a power loss, but corruption in the middle would silently lose synced records. The sync markers in
-//! later batches ([`SYNCED_KEY`]) distinguish the two cases.
+//! RocksDB replays the log up to the first damaged record and discards the rest as a torn tail.
+//! That is correct after a power loss, but corruption in the middle would silently lose synced
+//! records. The sync markers in later batches ([`SYNCED_KEY`]) distinguish the two cases.
 //!
-//! The format is defined in RocksDB's `db/log_format.h` and `db/write_batch.cc`. Numbers are little-endian.
+//! The format is defined in RocksDB's `db/log_format.h` and `db/write_batch.cc`. Numbers are
+//! little-endian.
 //! - A file consists of 32 KiB blocks of records.
-//! - A record has a checksum (4 bytes, masked CRC-32C of type and data), a length (2), a type (1) and data.
-//! - A batch has a sequence number (8 bytes), a change count (4) and the changes. A batch that does not fit in
-//!   a block is split into first, middle and last records.
+//! - A record has a checksum (4 bytes, masked CRC-32C of type and data), a length (2), a type (1)
+//!   and data.
+//! - A batch has a sequence number (8 bytes), a change count (4) and the changes. A batch that does
+//!   not fit in a block is split into first, middle and last records.
 
 use std::fs;
 use std::io;
@@ -21,8 +23,8 @@ const BLOCK: usize = 32_768;
 const RECORD_HEADER: usize = 7;
 const BATCH_HEADER: usize = 12;
 
-/// The header of an empty record with an invalid checksum. It is written into a damaged log to make RocksDB stop its
-/// replay at that point.
+/// The header of an empty record with an invalid checksum. It is written into a damaged log to make
+/// RocksDB stop its replay at that point.
 const INVALID_RECORD: [u8; RECORD_HEADER] = [0xff, 0xff, 0xff, 0xff, 0, 0, FULL];
 
 const FULL: u8 = 1;
@@ -35,7 +37,8 @@ const LAST: u8 = 4;
 pub(crate) struct Damage {
     pub path: PathBuf,
     pub offset: u64,
-    /// True if the damaged records had been synced, so that the damage has destroyed data that was reported as durable.
+    /// True if the damaged records had been synced, so that the damage has destroyed data that was
+    /// reported as durable.
     pub lost_synced_data: bool,
 }
 
@@ -45,9 +48,9 @@ impl Damage {
         self.path.file_name().unwrap_or_default().to_string_lossy().into_owned()
     }
 
-    /// Overwrites the start of the damaged part of the write-ahead log with an invalid record, so that RocksDB stops
-    /// its replay there. If the damage is a block of zeros, RocksDB would otherwise skip that block, and apply later
-    /// batches although earlier batches are missing.
+    /// Overwrites the start of the damaged part of the write-ahead log with an invalid record, so
+    /// that RocksDB stops its replay there. If the damage is a block of zeros, RocksDB would
+    /// otherwise skip that block, and apply later batches although earlier batches are missing.
     pub fn end_log(&self) -> io::Result<()> {
         let log = fs::File::options().write(true).open(&self.path)?;
         log.write_all_at(&INVALID_RECORD, self.offset)
@@ -76,8 +79,8 @@ pub(crate) fn files(dir: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(numbered.into_iter().map(|(_, path)| path).collect())
 }
 
-/// Returns a store's log files, oldest first, each with its written length excluding preallocation. Used by tests
-/// that simulate a power loss.
+/// Returns a store's log files, oldest first, each with its written length excluding preallocation.
+/// Used by tests that simulate a power loss.
 #[cfg(any(test, feature = "simulated"))]
 pub fn written_logs(dir: &Path) -> io::Result<Vec<(PathBuf, u64)>> {
     let with_length =
@@ -85,8 +88,8 @@ pub fn written_logs(dir: &Path) -> io::Result<Vec<(PathBuf, u64)>> {
     files(dir)?.into_iter().map(with_length).collect()
 }
 
-/// Copies a store to an empty directory and cuts `lost` bytes off its logs. Zero simulates a process crash;
-/// more simulates a power loss.
+/// Copies a store to an empty directory and cuts `lost` bytes off its logs. Zero simulates a
+/// process crash; more simulates a power loss.
 #[cfg(any(test, feature = "simulated"))]
 pub fn crashed_copy(from: &Path, to: &Path, lost: u64) -> io::Result<()> {
     for entry in fs::read_dir(from)? {
@@ -99,8 +102,8 @@ pub fn crashed_copy(from: &Path, to: &Path, lost: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns the number of bytes that were written to a write-ahead log file, without the preallocated zeros at its end.
-/// Records with an invalid checksum count as written.
+/// Returns the number of bytes that were written to a write-ahead log file, without the
+/// preallocated zeros at its end. Records with an invalid checksum count as written.
 #[cfg(any(test, feature = "simulated"))]
 fn written_length(bytes: &[u8]) -> usize {
     let (mut offset, mut end) = (0, 0);
@@ -121,8 +124,8 @@ fn written_length(bytes: &[u8]) -> usize {
 
 /// Looks for damage that RocksDB would silently ignore on opening.
 pub(crate) fn check(dir: &Path) -> io::Result<Option<Damage>> {
-    // `last_sequence` is the sequence number of the last change that RocksDB can replay. `damage` is the
-    // damaged part at which the replay would stop.
+    // `last_sequence` is the sequence number of the last change that RocksDB can replay. `damage`
+    // is the damaged part at which the replay would stop.
     let mut last_sequence: Option<u64> = None;
     let mut damage: Option<Damage> = None;
     // True if a batch after the damage leaves a gap in the sequence numbers.
@@ -142,9 +145,9 @@ pub(crate) fn check(dir: &Path) -> io::Result<Option<Damage>> {
                 }
             };
             let Some(header) = header else { continue };
-            // Earlier damage is harmless if this batch continues the sequence numbers without a gap. That happens after
-            // a full disk: the failed write leaves a partial record, and RocksDB continues in a new file without losing
-            // data.
+            // Earlier damage is harmless if this batch continues the sequence numbers without a
+            // gap. That happens after a full disk: the failed write leaves a partial record, and
+            // RocksDB continues in a new file without losing data.
             if damage.is_none()
                 || last_sequence.is_some_and(|last_sequence| header.sequence <= last_sequence + 1)
             {
@@ -166,8 +169,8 @@ pub(crate) fn check(dir: &Path) -> io::Result<Option<Damage>> {
 struct Header {
     sequence: u64,
     changes: u32,
-    /// The sync marker that the batch contains, if any: the sequence number of the last write that was durable when
-    /// this batch was written.
+    /// The sync marker that the batch contains, if any: the sequence number of the last write that
+    /// was durable when this batch was written.
     synced: Option<u64>,
 }
 
@@ -234,7 +237,8 @@ impl Iterator for Changes<'_> {
     type Item = Operation;
 
     fn next(&mut self) -> Option<Operation> {
-        // The tag is RocksDB's `ValueType`. A column family number follows, except for the default family.
+        // The tag is RocksDB's `ValueType`. A column family number follows, except for the default
+        // family.
         let tag = self.byte()?;
         let family = if matches!(tag, 0x04 | 0x05 | 0x0e) { self.varint()? } else { 0 };
         match tag {
@@ -284,8 +288,8 @@ pub(crate) fn batches(bytes: &[u8]) -> Vec<Result<Vec<u8>, usize>> {
         match (kind, partial.take()) {
             (FULL | FIRST, Some((began, _))) => {
                 results.push(Err(began));
-                // This record starts a new batch, but the previous batch never ended and was just reported as damaged.
-                // Process this record again, now that no batch is in progress.
+                // This record starts a new batch, but the previous batch never ended and was just
+                // reported as damaged. Process this record again, now that no batch is in progress.
                 continue;
             }
             (FULL, None) => results.push(Ok(data.to_owned())),

@@ -1,7 +1,8 @@
-//! Tests that need a child process: locking, `kill -9`, and file systems that are full, read-only or gone.
+//! Tests that need a child process: locking, `kill -9`, and file systems that are full, read-only
+//! or gone.
 //!
-//! The child is this test binary, running one of the ignored tests in `child`. `MEZZO_STORE_CHILD` gives it the
-//! directory.
+//! The child is this test binary, running one of the ignored tests in `child`. `MEZZO_STORE_CHILD`
+//! gives it the directory.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Lines};
@@ -71,8 +72,8 @@ mod child {
         u64::from_be_bytes((*record.0).try_into().expect("a number"))
     }
 
-    /// Writes batches to a full disk until the store has to hold a batch in memory. Returns the number of batches that
-    /// reached the write-ahead log before that.
+    /// Writes batches to a full disk until the store has to hold a batch in memory. Returns the
+    /// number of batches that reached the write-ahead log before that.
     fn write_until_held(store: &Store, sender: &std::sync::mpsc::Sender<u64>) -> u64 {
         for number in 0_u64.. {
             let sender = sender.clone();
@@ -101,7 +102,8 @@ mod child {
         report(store.check_disk_space().expect_err("the disk space check should fail"));
         let (sender, receiver) = std::sync::mpsc::channel();
         let first_held = write_until_held(&store, &sender);
-        // The disk is full, so the store queues all further writes in memory, in order, without blocking the caller.
+        // The disk is full, so the store queues all further writes in memory, in order, without
+        // blocking the caller.
         let ticket = store
             .write_synced(Batch::new().put(PLAIN, (first_held + 1).to_be_bytes(), "y"))
             .expect("waits");
@@ -152,7 +154,8 @@ mod child {
                 store.write_or_hold(batch, callback).expect("never fails") == Progress::Held
             })
             .expect("the quota is small");
-        // The quota is used up, so the store queues all further writes in memory and rejects new work.
+        // The quota is used up, so the store queues all further writes in memory and rejects new
+        // work.
         store
             .write_synced_then(Batch::new().put(SYNCED, "late", "x"), move |outcome| {
                 synced_sender.send(outcome).expect("the test listens");
@@ -172,8 +175,8 @@ mod child {
         let store = Store::open(dir, &layout()).expect("the store should reopen");
         let found: Vec<u64> =
             store.scan(PLAIN, []).map(|item| number_of(&item.expect("reads"))).collect();
-        // Allow one extra batch: the batch that first hit the full disk was held in memory, but may also have reached
-        // the log completely.
+        // Allow one extra batch: the batch that first hit the full disk was held in memory, but may
+        // also have reached the log completely.
         assert!(
             found.len() as u64 == first_held || found.len() as u64 == first_held + 1,
             "{found:?}"
@@ -218,8 +221,8 @@ mod child {
     #[test]
     #[ignore = "the second half of kill_9_on_full_disk_keeps_logged_batches_intact"]
     fn opens_on_a_full_disk() {
-        // Opening must fail: the previous child process left the file system full, and the space of the reserve file is
-        // used up too.
+        // Opening must fail: the previous child process left the file system full, and the space of
+        // the reserve file is used up too.
         report(store().expect_err("full"));
         let dir = PathBuf::from(std::env::var(DIRECTORY).expect("started by its parent"));
         let read_only_store =
@@ -277,8 +280,8 @@ struct ChildProcess {
 }
 
 impl ChildProcess {
-    /// Starts a child that runs the test `name` on `dir`. If `setup` is given, the child gets its own mount namespace
-    /// and runs that shell command first.
+    /// Starts a child that runs the test `name` on `dir`. If `setup` is given, the child gets its
+    /// own mount namespace and runs that shell command first.
     fn start(name: &str, dir: &Path, setup: Option<&str>) -> Self {
         let executable = std::env::current_exe().expect("known");
         let arguments = ["--ignored", "--exact", "--nocapture", "--test-threads=1"];
@@ -310,8 +313,8 @@ impl ChildProcess {
 
     /// Returns the child's next line, or `None` after it has exited.
     fn next_line(&mut self) -> Option<String> {
-        // Search for `OUTPUT_PREFIX` anywhere in a line: the harness prints `test … ... ` without a newline before
-        // the child's first line.
+        // Search for `OUTPUT_PREFIX` anywhere in a line: the harness prints `test … ... ` without a
+        // newline before the child's first line.
         self.lines
             .by_ref()
             .map(|line| line.expect("text"))
@@ -321,8 +324,8 @@ impl ChildProcess {
 
 impl Drop for ChildProcess {
     fn drop(&mut self) {
-        // Kill the child in case the test has failed early. Ignore errors, because normally the child has already
-        // exited.
+        // Kill the child in case the test has failed early. Ignore errors, because normally the
+        // child has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -377,7 +380,8 @@ fn the_lock_names_its_holder() {
     Store::open(dir.path(), &layout()).expect("the store should be unlocked");
 }
 
-/// Returns a command that mounts an ext4 image on `dir`. The mount and its loop device end with the namespace.
+/// Returns a command that mounts an ext4 image on `dir`. The mount and its loop device end with the
+/// namespace.
 fn ext4(dir: &Path) -> String {
     let image = dir.with_extension("image");
     if !image.exists() {
@@ -410,7 +414,8 @@ fn writes_wait_for_space_on_full_disk() {
     assert!(process.child.wait().expect("ends").success());
 }
 
-/// Regression test: after RocksDB had failed to create a file, the store waited forever although the disk had space again.
+/// Regression test: after RocksDB had failed to create a file, the store waited forever although
+/// the disk had space again.
 #[test]
 fn lack_of_inodes_holds_writes_and_requires_reopen() {
     let (_dir, mount_point, store) = temp_mount_point();
@@ -423,8 +428,9 @@ fn lack_of_inodes_holds_writes_and_requires_reopen() {
     assert!(reopen.contains("ran out of disk space or quota"), "{reopen}");
 }
 
-/// RocksDB cannot recover from an exceeded disk quota by itself. The store therefore queues writes until the quota has
-/// space again, and then fails them with an error that asks to reopen the store.
+/// RocksDB cannot recover from an exceeded disk quota by itself. The store therefore queues writes
+/// until the quota has space again, and then fails them with an error that asks to reopen the
+/// store.
 #[test]
 fn exceeded_quota_holds_writes_and_requires_reopen() {
     let (_dir, mounted, store) = temp_mount_point();

@@ -19,8 +19,8 @@ impl fmt::Display for Chain<'_> {
         let mut current = self.0;
         while let Some(source) = current.source() {
             let text = source.to_string();
-            // Skip a source whose text was just printed. Errors of other crates often include their source in their
-            // own message.
+            // Skip a source whose text was just printed. Errors of other crates often include their
+            // source in their own message.
             if !previous.ends_with(&text) {
                 write!(f, ": {text}")?;
             }

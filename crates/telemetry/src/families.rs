@@ -1,4 +1,5 @@
-//! Labelled metric families, for example per task or per role. They are exported only to Prometheus.
+//! Labelled metric families, for example per task or per role. They are exported only to
+//! Prometheus.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,8 +14,8 @@ use prometheus_client::metrics::MetricType;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Labels {
     common: Arc<Vec<(&'static str, String)>>,
-    /// Additional labels that split the metric of one object, such as a task, into several time series. An example is
-    /// the direction of network traffic.
+    /// Additional labels that split the metric of one object, such as a task, into several time
+    /// series. An example is the direction of network traffic.
     extra: Vec<(&'static str, &'static str)>,
 }
 
@@ -38,8 +39,9 @@ impl Labels {
     }
 }
 
-/// Replaces control characters with U+FFFD. The text format escapes only line feeds, so a framework's name could
-/// otherwise send escape sequences to the terminal of an operator who runs `curl`.
+/// Replaces control characters with U+FFFD. The text format escapes only line feeds, so a
+/// framework's name could otherwise send escape sequences to the terminal of an operator who runs
+/// `curl`.
 fn without_control_characters(value: &str) -> String {
     value.replace(|c: char| c.is_control() && c != '\n', "\u{fffd}")
 }
@@ -56,7 +58,8 @@ impl EncodeLabelSet for Labels {
     }
 }
 
-/// The values collected for one scrape. Names omit the prefix `mezzo_` and, for counters, the suffix `_total`.
+/// The values collected for one scrape. Names omit the prefix `mezzo_` and, for counters, the
+/// suffix `_total`.
 #[derive(Debug, Default)]
 pub struct Families {
     by_name: BTreeMap<&'static str, Family>,
@@ -85,8 +88,8 @@ impl Families {
         self.add(name, MetricType::Gauge, labels, Value::Number(value));
     }
 
-    /// Adds a histogram. Each bucket is an upper bound and a non-cumulative count, in ascending order. The
-    /// overflow bucket has the bound [`f64::INFINITY`].
+    /// Adds a histogram. Each bucket is an upper bound and a non-cumulative count, in ascending
+    /// order. The overflow bucket has the bound [`f64::INFINITY`].
     pub fn histogram(
         &mut self,
         name: &'static str,

@@ -1,9 +1,12 @@
 //! Logging, metrics and service manager notifications.
 //!
-//! - [`init_logging`] writes `tracing` events to stderr. [`Verbosity`] raises the log level temporarily.
-//! - [`Metrics`] is the registry that a daemon passes to its components. Metrics have their Mesos names, such
-//!   as `master/tasks_running`. They are exported as Mesos' flat JSON and, under derived names, to Prometheus.
-//! - [`ServiceManager`] reports readiness and shutdown to systemd, and [`Heartbeat`] feeds its watchdog.
+//! - [`init_logging`] writes `tracing` events to stderr. [`Verbosity`] raises the log level
+//!   temporarily.
+//! - [`Metrics`] is the registry that a daemon passes to its components. Metrics have their Mesos
+//!   names, such as `master/tasks_running`. They are exported as Mesos' flat JSON and, under
+//!   derived names, to Prometheus.
+//! - [`ServiceManager`] reports readiness and shutdown to systemd, and [`Heartbeat`] feeds its
+//!   watchdog.
 //! - [`chain`] prints an error with all its sources.
 
 mod chain;

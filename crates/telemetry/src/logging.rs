@@ -12,9 +12,9 @@ use crate::verbosity::Verbosity;
 /// The filter used without `--log-level` and `RUST_LOG`.
 const DEFAULT_FILTER: &str = "info";
 
-/// Filter directives that hide the warnings of noisy libraries by default. The ZooKeeper client warns on every failed
-/// connection, whereas Mezzo reports the failure once. h2 warns about unexpected HTTP/2 frames, so any client could
-/// fill the disk with log lines.
+/// Filter directives that hide the warnings of noisy libraries by default. The ZooKeeper client
+/// warns on every failed connection, whereas Mezzo reports the failure once. h2 warns about
+/// unexpected HTTP/2 frames, so any client could fill the disk with log lines.
 const QUIET: &str = "zookeeper_client=error,h2=error";
 
 /// Failure to set up logging.
@@ -34,8 +34,8 @@ pub enum LogError {
     AlreadyInstalled(#[source] TryInitError),
 }
 
-/// Writes `tracing` events to stderr, one per line. The filter is `level` (from `--log-level`), otherwise
-/// `RUST_LOG`, otherwise `info`.
+/// Writes `tracing` events to stderr, one per line. The filter is `level` (from `--log-level`),
+/// otherwise `RUST_LOG`, otherwise `info`.
 ///
 /// # Errors
 /// The filter is invalid, or a subscriber is already installed.
@@ -63,15 +63,15 @@ fn lines<W: Write + 'static>(
         .with_ansi(has_colors)
 }
 
-/// Returns whether a terminal would act on `c`: a control character, a line separator, or a mark that changes the writing
-/// direction.
+/// Returns whether a terminal would act on `c`: a control character, a line separator, or a mark
+/// that changes the writing direction.
 pub fn needs_escaping(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// Escapes control characters inside an event, so that text from a client cannot forge or disguise a log line. Each
-/// write is one event.
+/// Escapes control characters inside an event, so that text from a client cannot forge or disguise
+/// a log line. Each write is one event.
 struct SingleLine<W> {
     output: W,
     /// Keeps ESC, which starts the formatter's color codes.
@@ -108,8 +108,8 @@ fn choose_filter(flag: Option<&str>, environment: Option<&str>) -> Result<EnvFil
         (None, Some(filter)) => (filter, "RUST_LOG"),
         (None, None) => (DEFAULT_FILTER.to_owned(), "the default"),
     };
-    // Reject a single word that is not a level. `EnvFilter` would treat a misspelled level as a crate name and
-    // silence everything else.
+    // Reject a single word that is not a level. `EnvFilter` would treat a misspelled level as a
+    // crate name and silence everything else.
     let is_word = filter.bytes().all(|byte| byte.is_ascii_alphanumeric());
     let parsed = match is_word.then(|| filter.parse::<LevelFilter>()) {
         Some(Ok(level @ (LevelFilter::INFO | LevelFilter::WARN))) => {
@@ -117,7 +117,8 @@ fn choose_filter(flag: Option<&str>, environment: Option<&str>) -> Result<EnvFil
         }
         Some(Ok(level)) => Ok(EnvFilter::default().add_directive(level.into())),
         Some(Err(error)) => Err(ParseError::from(Box::<dyn Error + Send + Sync>::from(error))),
-        // Put the user's filter last, so that it overrides `QUIET`, the default filter for noisy libraries.
+        // Put the user's filter last, so that it overrides `QUIET`, the default filter for noisy
+        // libraries.
         None => EnvFilter::try_new(format!("{QUIET},{filter}")),
     };
     parsed.map_err(|source| LogError::Filter { filter, origin, source })

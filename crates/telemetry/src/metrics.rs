@@ -19,8 +19,8 @@ use crate::readings::{Reading, Readings};
 use crate::system;
 use crate::timer::Timer;
 
-/// A registry of metrics, keyed by their Mesos names and shared by its clones. Counter and gauge handles are
-/// lock-free.
+/// A registry of metrics, keyed by their Mesos names and shared by its clones. Counter and gauge
+/// handles are lock-free.
 #[derive(Clone, Default)]
 pub struct Metrics {
     shared: Arc<Shared>,
@@ -132,21 +132,22 @@ impl Metrics {
         self.source(move |readings| readings.gauge(name.as_str(), read()));
     }
 
-    /// Registers a callback that adds values whenever metrics are read. It should be fast and must not register
-    /// metrics.
+    /// Registers a callback that adds values whenever metrics are read. It should be fast and must
+    /// not register metrics.
     pub fn source(&self, read: impl Fn(&mut Readings) + Send + Sync + 'static) {
         self.shared.sources.lock().push(Arc::new(read));
     }
 
-    /// Like [`source`](Self::source), but only for the JSON snapshot. Use it for metric names that contain the name
-    /// of an object, such as a framework. Prometheus would keep such metric names forever, so export those values to
-    /// Prometheus with labels, using [`family_source`](Self::family_source).
+    /// Like [`source`](Self::source), but only for the JSON snapshot. Use it for metric names that
+    /// contain the name of an object, such as a framework. Prometheus would keep such metric names
+    /// forever, so export those values to Prometheus with labels, using
+    /// [`family_source`](Self::family_source).
     pub fn snapshot_source(&self, read: impl Fn(&mut Readings) + Send + Sync + 'static) {
         self.shared.snapshot_sources.lock().push(Arc::new(read));
     }
 
-    /// Registers a callback that adds labelled metrics on each Prometheus scrape. The callback is allowed to block;
-    /// [`Metrics::render_prometheus`] waits for it.
+    /// Registers a callback that adds labelled metrics on each Prometheus scrape. The callback is
+    /// allowed to block; [`Metrics::render_prometheus`] waits for it.
     pub fn family_source(&self, read: impl Fn(&mut Families) + Send + Sync + 'static) {
         self.shared.family_sources.lock().push(Arc::new(read));
     }
@@ -192,8 +193,8 @@ impl Metrics {
     }
 
     /// Renders the metrics as OpenMetrics text for Prometheus. `master/tasks_running` becomes
-    /// `mezzo_master_tasks_running`, a counter's name ends in `_total`, and a timer `…_ms` becomes a histogram
-    /// `…_seconds`.
+    /// `mezzo_master_tasks_running`, a counter's name ends in `_total`, and a timer `…_ms` becomes
+    /// a histogram `…_seconds`.
     pub fn render_prometheus(&self) -> String {
         let mut registry = Registry::default();
         registry.register_collector(Box::new(MetricsCollector(self.clone())));
@@ -207,8 +208,8 @@ impl Metrics {
         self.shared.instruments.lock().entry(name.to_owned()).or_insert_with(make).clone()
     }
 
-    /// Returns a copy of the registered metrics with their names, so that the caller can read their values without
-    /// holding the registry's lock.
+    /// Returns a copy of the registered metrics with their names, so that the caller can read their
+    /// values without holding the registry's lock.
     fn instruments(&self) -> Vec<(String, Instrument)> {
         let instruments = self.shared.instruments.lock();
         instruments.iter().map(|(name, instrument)| (name.clone(), instrument.clone())).collect()
@@ -402,8 +403,8 @@ mod tests {
         for line in [
             "# TYPE mezzo_master_tasks_finished counter",
             "mezzo_master_tasks_finished_total 3",
-            // `master/tasks-running` and `master/tasks_running` map to the same Prometheus name. The metric whose name
-            // sorts first is exported.
+            // `master/tasks-running` and `master/tasks_running` map to the same Prometheus name.
+            // The metric whose name sorts first is exported.
             "mezzo_master_tasks_running 9.0",
             "# TYPE mezzo_registrar_state_store_seconds histogram",
             "mezzo_registrar_state_store_seconds_count 1",

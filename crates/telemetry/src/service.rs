@@ -1,6 +1,7 @@
 //! Notifies the service manager, using the protocol of sd_notify(3).
 //!
-//! The manager passes a datagram socket in `NOTIFY_SOCKET`, and optionally a watchdog timeout in `WATCHDOG_USEC`.
+//! The manager passes a datagram socket in `NOTIFY_SOCKET`, and optionally a watchdog timeout in
+//! `WATCHDOG_USEC`.
 
 use std::ffi::OsString;
 use std::io::{self, IoSlice};
@@ -43,8 +44,8 @@ impl ServiceManager {
     /// Reads the configuration from this process's environment.
     ///
     /// # Errors
-    /// `NOTIFY_SOCKET` or a watchdog variable is invalid. This is an error because the service manager would otherwise
-    /// wait for notifications that never come.
+    /// `NOTIFY_SOCKET` or a watchdog variable is invalid. This is an error because the service
+    /// manager would otherwise wait for notifications that never come.
     pub fn from_environment() -> Result<Self, ServiceError> {
         Self::from_variables(std::env::var_os, std::process::id())
     }
@@ -80,7 +81,8 @@ impl ServiceManager {
         self.notify("STOPPING=1\nSTATUS=ending");
     }
 
-    /// Asks the service manager to keep `descriptor` open, and to pass it to the next process of this service.
+    /// Asks the service manager to keep `descriptor` open, and to pass it to the next process of
+    /// this service.
     ///
     /// # Errors
     /// The service manager does not read its socket.
@@ -150,13 +152,14 @@ impl Peer {
     }
 }
 
-/// The watchdog heartbeat. The main loop itself sends it, so the manager restarts a daemon whose loop hangs.
+/// The watchdog heartbeat. The main loop itself sends it, so the manager restarts a daemon whose
+/// loop hangs.
 #[derive(Debug, Default)]
 pub struct Heartbeat(Option<(Interval, Arc<Peer>)>);
 
 impl Heartbeat {
-    /// Waits until the next heartbeat is due and sends it. If no watchdog is configured, waits forever. Poll this in
-    /// each iteration of the main loop. Cancel-safe.
+    /// Waits until the next heartbeat is due and sends it. If no watchdog is configured, waits
+    /// forever. Poll this in each iteration of the main loop. Cancel-safe.
     pub async fn due(&mut self) {
         match &mut self.0 {
             Some((ticks, peer)) => {

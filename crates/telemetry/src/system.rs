@@ -4,7 +4,8 @@ use std::path::Path;
 
 use crate::readings::Readings;
 
-/// Reads the `system/…` gauges from the given `/proc` and `/sys` directories. Omits unreadable values.
+/// Reads the `system/…` gauges from the given `/proc` and `/sys` directories. Omits unreadable
+/// values.
 pub(crate) fn read(proc: &Path, sys: &Path, readings: &mut Readings) {
     let read_file = |path: &Path| std::fs::read_to_string(path).ok();
     if let Some(cpus) =

@@ -14,8 +14,9 @@ const WINDOW: usize = 1000;
 const PERCENTILES: [(&str, f64); 6] =
     [("p50", 0.5), ("p90", 0.9), ("p95", 0.95), ("p99", 0.99), ("p999", 0.999), ("p9999", 0.9999)];
 
-/// Records the durations of one kind of work. The JSON snapshot shows statistics of the latest thousand durations, in
-/// milliseconds, as Mesos does. Prometheus gets a histogram of all durations, in seconds.
+/// Records the durations of one kind of work. The JSON snapshot shows statistics of the latest
+/// thousand durations, in milliseconds, as Mesos does. Prometheus gets a histogram of all
+/// durations, in seconds.
 #[derive(Clone, Debug)]
 pub struct Timer {
     latest: Arc<Mutex<VecDeque<f64>>>,
@@ -30,7 +31,8 @@ pub struct Timing<'a> {
 }
 
 impl Timer {
-    /// Creates a timer that is in no registry yet. `Metrics::register_timer` registers it for export.
+    /// Creates a timer that is in no registry yet. `Metrics::register_timer` registers it for
+    /// export.
     pub fn new() -> Timer {
         // The buckets double from 0.1 ms to 1.6 s, and then grow by a factor of four up to 105 s.
         let buckets =
@@ -52,8 +54,9 @@ impl Timer {
         Timing { timer: self, since: Instant::now() }
     }
 
-    /// Returns the statistics in milliseconds, named as in Mesos: `<name>` for the latest duration, then
-    /// `<name>/count`, `<name>/min` and so on. If no duration was recorded, returns only the count.
+    /// Returns the statistics in milliseconds, named as in Mesos: `<name>` for the latest duration,
+    /// then `<name>/count`, `<name>/min` and so on. If no duration was recorded, returns only the
+    /// count.
     pub(crate) fn statistics(&self, name: &str) -> Vec<(String, f64)> {
         let latest = self.latest.lock();
         let Some(&last) = latest.back() else {
@@ -103,7 +106,8 @@ mod tests {
     fn statistics_cover_latest_durations() {
         let timer = Timer::new();
         assert_eq!(timer.statistics("x_ms"), [("x_ms/count".to_owned(), 0.0)]);
-        // The statistics cover only the latest 1000 durations, so the 100 huge durations at the start must not show up.
+        // The statistics cover only the latest 1000 durations, so the 100 huge durations at the
+        // start must not show up.
         for ms in (0..100).map(|_| 1_000_000).chain(0..=999) {
             timer.observe(Duration::from_millis(ms));
         }

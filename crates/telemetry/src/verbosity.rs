@@ -7,7 +7,8 @@ use parking_lot::Mutex;
 use tracing_subscriber::filter::EnvFilter;
 use tracing_subscriber::{Registry, reload};
 
-/// The process's only `Verbosity`. It is global because the `tracing` subscriber whose filter it changes is global.
+/// The process's only `Verbosity`. It is global because the `tracing` subscriber whose filter it
+/// changes is global.
 static CONTROL: OnceLock<Verbosity> = OnceLock::new();
 
 /// Controls the log verbosity with Mesos' numeric levels. Level 0 is the configuration at startup.
@@ -29,19 +30,21 @@ pub struct Verbosity {
 #[derive(Debug, Default)]
 struct State {
     level: u32,
-    /// Sequence number of the latest request to change the log level. Each request starts a timer that resets the
-    /// level, and only the timer of the latest request may do so.
+    /// Sequence number of the latest request to change the log level. Each request starts a timer
+    /// that resets the level, and only the timer of the latest request may do so.
     sequence: u64,
 }
 
 impl Verbosity {
-    /// Creates the process's global `Verbosity`. `original` holds the log filter directives at startup.
+    /// Creates the process's global `Verbosity`. `original` holds the log filter directives at
+    /// startup.
     pub(crate) fn install(filter: reload::Handle<EnvFilter, Registry>, original: String) {
         let state = Arc::default();
         CONTROL.set(Verbosity { filter, original: original.into(), state }).ok();
     }
 
-    /// Returns the verbosity control of this process, or `None` before [`crate::init_logging`] was called.
+    /// Returns the verbosity control of this process, or `None` before [`crate::init_logging`] was
+    /// called.
     pub fn of_this_process() -> Option<&'static Verbosity> {
         CONTROL.get()
     }
@@ -51,8 +54,8 @@ impl Verbosity {
         self.state.lock().level
     }
 
-    /// Sets the level for `duration`, then resets it to 0. A newer call overrides this call. Requires a tokio
-    /// runtime.
+    /// Sets the level for `duration`, then resets it to 0. A newer call overrides this call.
+    /// Requires a tokio runtime.
     pub fn set(&self, level: u32, duration: Duration) {
         let sequence = self.apply(level, None);
         if level == 0 {
@@ -65,9 +68,10 @@ impl Verbosity {
         });
     }
 
-    /// Sets the log level, and returns the sequence number of the latest level change. `expired_request` is
-    /// `None` for a new request. When a request expires, its timer passes the request's sequence number in
-    /// `expired_request`, to reset the level. That reset is skipped if a newer request has set the level since.
+    /// Sets the log level, and returns the sequence number of the latest level change.
+    /// `expired_request` is `None` for a new request. When a request expires, its timer passes the
+    /// request's sequence number in `expired_request`, to reset the level. That reset is skipped if
+    /// a newer request has set the level since.
     fn apply(&self, level: u32, expired_request: Option<u64>) -> u64 {
         let mut state = self.state.lock();
         if expired_request.is_some_and(|sequence| sequence != state.sequence) {

@@ -1,23 +1,25 @@
 //! Limits on the certificate chain that a peer sends.
 //!
-//! webpki searches depth-first for a path from the peer's certificate to a root. It links certificates by name, and
-//! checks signatures only when it reaches a root. Each step of the search parses all intermediate certificates again,
-//! and webpki allows 200,000 steps. The work is therefore the number of steps times the size of the intermediates.
-//! A limit on the number of certificates is not enough: eight CAs with the same name form 20,160 paths of length six.
+//! webpki searches depth-first for a path from the peer's certificate to a root. It links
+//! certificates by name, and checks signatures only when it reaches a root. Each step of the search
+//! parses all intermediate certificates again, and webpki allows 200,000 steps. The work is
+//! therefore the number of steps times the size of the intermediates. A limit on the number of
+//! certificates is not enough: eight CAs with the same name form 20,160 paths of length six.
 
 use tokio_rustls::rustls::Error;
 use tokio_rustls::rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer};
 use webpki::EndEntityCert;
 
-/// Maximum number of certificates besides the peer's own. A path has at most six intermediates in webpki; the rest is
-/// room for duplicates, roots and cross-signed CAs.
+/// Maximum number of certificates besides the peer's own. A path has at most six intermediates in
+/// webpki; the rest is room for duplicates, roots and cross-signed CAs.
 const INTERMEDIATES_MAX: usize = 16;
 
-/// Maximum total size of the certificates besides the peer's own. A CA's certificate usually has 1 to 2 KiB.
+/// Maximum total size of the certificates besides the peer's own. A CA's certificate usually has 1
+/// to 2 KiB.
 const INTERMEDIATES_BYTES_MAX: usize = 32 * 1024;
 
-/// Maximum number of steps in a search of all paths. A chain takes one step per CA. A cross-signed CA doubles the steps
-/// from that CA to the root.
+/// Maximum number of steps in a search of all paths. A chain takes one step per CA. A cross-signed
+/// CA doubles the steps from that CA to the root.
 const SEARCH_STEPS_MAX: usize = 20;
 
 /// The fields of a certificate that direct the search.
@@ -28,7 +30,8 @@ struct Link {
 }
 
 impl Link {
-    /// Parses a certificate as the search does. Despite its name, `EndEntityCert` also parses a CA's certificate.
+    /// Parses a certificate as the search does. Despite its name, `EndEntityCert` also parses a
+    /// CA's certificate.
     fn parse(certificate: &CertificateDer<'_>) -> Option<Self> {
         let parsed = EndEntityCert::try_from(certificate).ok()?;
         Some(Self {
@@ -39,8 +42,8 @@ impl Link {
     }
 }
 
-/// Returns the intermediates to pass to webpki, without duplicates and malformed certificates. Fails if the chain
-/// exceeds a limit.
+/// Returns the intermediates to pass to webpki, without duplicates and malformed certificates.
+/// Fails if the chain exceeds a limit.
 pub(crate) fn bounded_intermediates<'a>(
     certificate: &CertificateDer<'_>,
     intermediates: &[CertificateDer<'a>],
@@ -57,7 +60,8 @@ pub(crate) fn bounded_intermediates<'a>(
             "the peer sent {bytes} bytes of CA certificates; the limit is {INTERMEDIATES_BYTES_MAX}"
         )));
     }
-    // If the peer's own certificate is malformed, the caller reports the error when it verifies the certificate.
+    // If the peer's own certificate is malformed, the caller reports the error when it verifies the
+    // certificate.
     let Some(start) = Link::parse(certificate) else { return Ok(Vec::new()) };
     let (mut kept, mut links) = (Vec::new(), Vec::new());
     for intermediate in intermediates {
@@ -84,7 +88,8 @@ fn is_search_short(start: &Link, links: &[Link]) -> bool {
         let Some((head, mut path)) = pending.pop() else { break };
         path.push(head);
         for issuer in links.iter().filter(|link| link.subject == head.issuer) {
-            // Detect loops as webpki does: skip an issuer whose subject and key are already on the path.
+            // Detect loops as webpki does: skip an issuer whose subject and key are already on the
+            // path.
             if !path.iter().any(|seen| seen.subject == issuer.subject && seen.key == issuer.key) {
                 pending.push((issuer, path.clone()));
             }

@@ -9,11 +9,13 @@ use tokio_rustls::rustls::{ClientConfig, Error, RootCertStore};
 
 use crate::BoundedServerVerifier;
 
-/// Returns TLS settings for reqwest's `tls_backend_preconfigured`. Unlike reqwest's own settings, they limit the CPU
-/// time spent on verifying a server's certificate chain. Blocks while it loads the system's CA certificates.
+/// Returns TLS settings for reqwest's `tls_backend_preconfigured`. Unlike reqwest's own settings,
+/// they limit the CPU time spent on verifying a server's certificate chain. Blocks while it loads
+/// the system's CA certificates.
 ///
-/// The client trusts the system's CAs and `extra_roots`. Both may be missing, so that a machine without CA certificates
-/// can still use plain HTTP. `identity_pem` contains a client certificate and its key.
+/// The client trusts the system's CAs and `extra_roots`. Both may be missing, so that a machine
+/// without CA certificates can still use plain HTTP. `identity_pem` contains a client certificate
+/// and its key.
 ///
 /// # Errors
 /// Fails if `extra_roots` or `identity_pem` is invalid.

@@ -1,8 +1,9 @@
 //! Verification of TLS certificate chains with a limit on the CPU time.
 //!
-//! rustls verifies a peer's chain on the thread that polls the connection, where no timeout can interrupt it. A crafted
-//! chain keeps the default verifiers busy for many seconds, and the peer needs no trusted key for that. Every TLS
-//! configuration that verifies certificates must therefore use [`BoundedServerVerifier`] or [`BoundedClientVerifier`].
+//! rustls verifies a peer's chain on the thread that polls the connection, where no timeout can
+//! interrupt it. A crafted chain keeps the default verifiers busy for many seconds, and the peer
+//! needs no trusted key for that. Every TLS configuration that verifies certificates must therefore
+//! use [`BoundedServerVerifier`] or [`BoundedClientVerifier`].
 //!
 //! | Module | Contents |
 //! |---|---|

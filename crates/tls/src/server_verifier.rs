@@ -21,10 +21,11 @@ pub trait Revocations: Debug + Send + Sync + 'static {
     fn is_revoked(&self, certificate: &CertificateDer<'_>) -> bool;
 }
 
-/// Rejects chains that are expensive to search, and then makes the same checks as rustls' `WebPkiServerVerifier`.
+/// Rejects chains that are expensive to search, and then makes the same checks as rustls'
+/// `WebPkiServerVerifier`.
 ///
-/// This type does not wrap `WebPkiServerVerifier`, which requires at least one root certificate. Some machines have no
-/// CA certificates.
+/// This type does not wrap `WebPkiServerVerifier`, which requires at least one root certificate.
+/// Some machines have no CA certificates.
 #[derive(Debug)]
 pub struct BoundedServerVerifier {
     roots: Arc<RootCertStore>,

@@ -14,7 +14,8 @@ const PROBLEMS_MAX: usize = 4;
 const MESSAGE_BYTES_MAX: usize = 1024;
 const NETWORK_BYTES_MAX: usize = 64;
 
-/// The part of a machine that has a problem. Displays as a clause, such as `the disk is nearly full`.
+/// The part of a machine that has a problem. Displays as a clause, such as
+/// `the disk is nearly full`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ProblemKind {
     /// The agent refuses new tasks without a persistent volume, because its disk is nearly full.
@@ -52,7 +53,8 @@ impl fmt::Display for ProblemKind {
 pub struct AgentProblems(BTreeMap<ProblemKind, Arc<str>>);
 
 impl AgentProblems {
-    /// Reads an untrusted report. Skips unknown kinds, cuts the report to its limits, and makes its text safe to print.
+    /// Reads an untrusted report. Skips unknown kinds, cuts the report to its limits, and makes its
+    /// text safe to print.
     pub fn from_proto(reported: &[v1::AgentProblem]) -> Self {
         let mut problems = Self::default();
         for problem in reported.iter().take(PROBLEMS_MAX) {
@@ -106,7 +108,8 @@ impl AgentProblems {
     }
 }
 
-/// Returns the start of `text`, without the characters that could control a terminal or reorder a line.
+/// Returns the start of `text`, without the characters that could control a terminal or reorder a
+/// line.
 fn printable(text: &str, bytes_max: usize) -> String {
     let is_unsafe = |character: char| !character.is_ascii_graphic() && !character.is_alphanumeric();
     text[..text.floor_char_boundary(bytes_max)].replace(is_unsafe, " ")

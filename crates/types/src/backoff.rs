@@ -1,4 +1,5 @@
-//! Capped exponential backoff with jitter, so that the clients of a failed master do not all retry at once.
+//! Capped exponential backoff with jitter, so that the clients of a failed master do not all retry
+//! at once.
 
 use std::time::Duration;
 

@@ -1,6 +1,7 @@
 //! The DNS names of the cluster network, and the frameworks that may publish them.
 //!
-//! The owner of a name follows from its domain, so no framework can take a name by publishing it first.
+//! The owner of a name follows from its domain, so no framework can take a name by publishing it
+//! first.
 
 use crate::dns_label::{LABEL_BYTES_MAX, dns_label};
 
@@ -12,7 +13,8 @@ pub const VIP_DOMAIN: &str = "l4lb.thisdcos.directory";
 pub const PRIMARY_ZONE: &str = "marathon";
 /// Maximum number of ports with their own backends at one stable address.
 pub const STABLE_PORTS_MAX: usize = 32;
-/// Maximum number of backends of one port of a stable address. Every agent receives each change of the list.
+/// Maximum number of backends of one port of a stable address. Every agent receives each change of
+/// the list.
 pub const STABLE_BACKENDS_MAX: usize = 1024;
 
 /// The parent of the domains of all other frameworks.
@@ -28,7 +30,8 @@ pub fn cluster_domain(framework_name: &str) -> String {
     }
 }
 
-/// Returns the DNS label of the framework that may publish `name`, or `None` if `name` is not a valid cluster name.
+/// Returns the DNS label of the framework that may publish `name`, or `None` if `name` is not a
+/// valid cluster name.
 pub fn cluster_name_zone(name: &str) -> Option<&str> {
     if name.len() > NAME_BYTES_MAX || !name.split('.').all(is_label) {
         return None;

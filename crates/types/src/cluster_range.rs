@@ -9,8 +9,8 @@ use ipnet::Ipv4Net;
 
 /// The default UDP port of the tunnel. Some providers use VXLAN's standard port 4789 themselves.
 pub const DEFAULT_TUNNEL_PORT: u16 = 4797;
-/// The valid ports of the tunnel. Agents drop all other UDP traffic to that port, so it must not be a well-known port, a
-/// port for tasks or an ephemeral port.
+/// The valid ports of the tunnel. Agents drop all other UDP traffic to that port, so it must not be
+/// a well-known port, a port for tasks or an ephemeral port.
 pub const TUNNEL_PORTS: RangeInclusive<i64> = 1024..=30_999;
 /// Maximum number of routes that an agent reports to the master.
 pub const REPORTED_ROUTES_MAX: usize = 1024;
@@ -19,7 +19,8 @@ pub const FOLLOWED_ROLES_MAX: usize = 1024;
 
 /// The sizes of a range. The smallest has room for three machines.
 const PREFIX_LENS: RangeInclusive<u8> = 8..=20;
-/// Shorter routes act as default routes, such as the `0.0.0.0/1` of a VPN. They do not mark addresses as used.
+/// Shorter routes act as default routes, such as the `0.0.0.0/1` of a VPN. They do not mark
+/// addresses as used.
 pub const MIN_ROUTE_PREFIX_LEN: u8 = 8;
 /// "This network", loopback, link-local and multicast addresses, and the broadcast address.
 const SPECIAL_RANGES: [Ipv4Net; 5] = [

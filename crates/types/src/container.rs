@@ -1,8 +1,9 @@
 //! The container that a task or an executor asks for.
 //!
-//! A `ContainerInfo` can say the same thing in two ways: with Mesos' fields, or with parameters of `docker run`.
-//! [`ContainerRequest`] has one form for both. Masters parse it to refuse a task early, and agents parse it to launch the
-//! task. An unsupported setting is refused with an error that names the setting.
+//! A `ContainerInfo` can say the same thing in two ways: with Mesos' fields, or with parameters of
+//! `docker run`. [`ContainerRequest`] has one form for both. Masters parse it to refuse a task
+//! early, and agents parse it to launch the task. An unsupported setting is refused with an error
+//! that names the setting.
 
 mod allow_from;
 mod appc;
@@ -50,12 +51,14 @@ const QUOTED_BYTES_MAX: usize = 200;
 /// Maximum length of a host name, as in the kernel.
 const HOSTNAME_BYTES_MAX: usize = 64;
 
-/// A validated `ContainerInfo`. The default is a container on the agent's own file system and network.
+/// A validated `ContainerInfo`. The default is a container on the agent's own file system and
+/// network.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ContainerRequest {
     /// The root file system; `None` for the agent's own.
     pub image: Option<ImageRequest>,
-    /// True if the container has the type DOCKER. Its command is then interpreted as by Mesos' Docker containerizer.
+    /// True if the container has the type DOCKER. Its command is then interpreted as by Mesos'
+    /// Docker containerizer.
     pub is_docker: bool,
     /// Volumes, in the order of the request.
     pub volumes: Vec<VolumeRequest>,
@@ -174,7 +177,8 @@ impl ContainerRequest {
             request.read_linux_info(linux)?;
         }
         let image = info.mesos.as_ref().and_then(|mesos| mesos.image.as_ref());
-        // As in Mesos, `container.type` decides whether `container.docker` or `container.mesos` is used.
+        // As in Mesos, `container.type` decides whether `container.docker` or `container.mesos` is
+        // used.
         match (info.r#type == Type::Docker as i32, &info.docker) {
             (true, Some(docker)) => request.read_docker_info(docker)?,
             (true, None) => {
@@ -211,17 +215,19 @@ impl ContainerRequest {
         Ok(request)
     }
 
-    /// Returns whether the container gets a user namespace, which maps its root to an unprivileged user of the host.
+    /// Returns whether the container gets a user namespace, which maps its root to an unprivileged
+    /// user of the host.
     pub fn has_user_namespace(&self) -> bool {
         self.image.is_some() && !self.privileged
     }
 
-    /// Returns whether the container can affect the host or other tenants even if it runs as an ordinary user. Such a
-    /// container needs the same authorization as a container that runs as root.
+    /// Returns whether the container can affect the host or other tenants even if it runs as an
+    /// ordinary user. Such a container needs the same authorization as a container that runs as
+    /// root.
     pub fn is_root_equivalent(&self) -> bool {
         let has_capabilities = self.capabilities.effective.is_some_and(|set| set != 0);
-        // A nonzero `RLIMIT_RTPRIO` allows a real-time priority. CPU limits do not apply to real-time processes, so the
-        // container could starve other tasks.
+        // A nonzero `RLIMIT_RTPRIO` allows a real-time priority. CPU limits do not apply to
+        // real-time processes, so the container could starve other tasks.
         let is_real_time = |limit: &Rlimit| limit.kind == RlimitType::RlmtRtprio && limit.hard > 0;
         self.privileged
             || self.rlimits.iter().any(is_real_time)
@@ -230,7 +236,8 @@ impl ContainerRequest {
             || (has_capabilities && !self.has_user_namespace())
     }
 
-    /// Returns all images of the container: first that of the root file system, then those of the volumes in order.
+    /// Returns all images of the container: first that of the root file system, then those of the
+    /// volumes in order.
     pub fn images(&self) -> impl Iterator<Item = &ImageRequest> {
         let volumes = self.volumes.iter().filter_map(|volume| match &volume.source {
             VolumeSource::Image(image) => Some(image),

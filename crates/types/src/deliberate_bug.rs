@@ -16,11 +16,11 @@ pub enum Bug {
     AllocatorIgnoresReservations,
     /// Allocator: preempts tasks of roles that are not preemptible.
     AllocatorPreemptsAnyRole,
-    /// Master: sends a task to its agent before the replicated log has committed the record that the task is on that
-    /// agent.
+    /// Master: sends a task to its agent before the replicated log has committed the record that
+    /// the task is on that agent.
     MasterLaunchesEarly,
-    /// Master: acknowledges a terminal update to the agent while the master's persistent record still places the task
-    /// on that agent.
+    /// Master: acknowledges a terminal update to the agent while the master's persistent record
+    /// still places the task on that agent.
     MasterAcknowledgesEarly,
     /// Master: acknowledges an update to the agent on forwarding it, without waiting for the
     /// framework.
@@ -47,7 +47,8 @@ pub enum Bug {
     AgentLaunchesBeforeCheckpoint,
     /// Agent: deletes a volume's data before checkpointing its destruction.
     AgentRemovesEarly,
-    /// Agent: does not notice that the host rebooted, and recovers as if only the agent process had restarted.
+    /// Agent: does not notice that the host rebooted, and recovers as if only the agent process had
+    /// restarted.
     AgentIgnoresReboots,
     /// Agent: evicts the newest container, even if the container is not revocable.
     AgentEvictsRegularTasks,
@@ -59,13 +60,13 @@ pub enum Bug {
     UpdatesNotResent,
     /// Log: sends a vote before it is on disk.
     LogForgetsVotes,
-    /// Log: a node acknowledges entries to the leader, or the leader counts its own entries as stored, before they
-    /// are on disk.
+    /// Log: a node acknowledges entries to the leader, or the leader counts its own entries as
+    /// stored, before they are on disk.
     LogConfirmsUnsynced,
     /// Log: a node votes for every candidate, so one term can have two leaders.
     LogVotesTwice,
-    /// Log: installs a received snapshot in two writes instead of one atomic write: first raft's hard state, then the
-    /// snapshot's data.
+    /// Log: installs a received snapshot in two writes instead of one atomic write: first raft's
+    /// hard state, then the snapshot's data.
     LogInstallsInTwoWrites,
     /// Log: a node does not persist membership changes.
     LogForgetsMembers,

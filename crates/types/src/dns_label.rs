@@ -3,8 +3,9 @@
 /// Maximum length of a label (RFC 1035).
 pub(crate) const LABEL_BYTES_MAX: usize = 63;
 
-/// Converts a name to a DNS label by the rules of mesos-dns: letters become lower case, `.` and `_` become `-`, and other
-/// punctuation is dropped. The label has at most 63 bytes, neither starts nor ends with `-`, and may be empty.
+/// Converts a name to a DNS label by the rules of mesos-dns: letters become lower case, `.` and `_`
+/// become `-`, and other punctuation is dropped. The label has at most 63 bytes, neither starts nor
+/// ends with `-`, and may be empty.
 pub fn dns_label(name: &str) -> String {
     let characters = name.chars().filter_map(|character| match character {
         '-' | '.' | '_' => Some('-'),

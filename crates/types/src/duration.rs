@@ -94,7 +94,8 @@ pub fn parse_positive_duration(text: &str) -> Result<Duration, DurationError> {
     }
 }
 
-/// Like [`parse_duration`], but a bare number means seconds, and a duration beyond the maximum means the maximum.
+/// Like [`parse_duration`], but a bare number means seconds, and a duration beyond the maximum
+/// means the maximum.
 ///
 /// # Errors
 /// The number or the unit is invalid, or the duration is negative.
@@ -106,8 +107,8 @@ pub fn parse_seconds(text: &str) -> Result<Duration, DurationError> {
     }
 }
 
-/// Formats a duration in the largest unit that needs at most three decimals: `1.5mins`, `1000.1ms`. Uses only Mesos'
-/// names of the units, because executors and older daemons read the text.
+/// Formats a duration in the largest unit that needs at most three decimals: `1.5mins`, `1000.1ms`.
+/// Uses only Mesos' names of the units, because executors and older daemons read the text.
 pub fn format_duration(duration: Duration) -> String {
     let nanos = duration.as_nanos();
     for (unit, _, unit_ns) in UNITS.iter().rev() {

@@ -1,11 +1,11 @@
 //! A deterministic hash map for ids.
 
-/// A hash map with a deterministic iteration order, which the simulation needs. The order is the insertion order until
-/// an entry is removed.
+/// A hash map with a deterministic iteration order, which the simulation needs. The order is the
+/// insertion order until an entry is removed.
 ///
-/// A `BTreeMap` would be slower: a lookup among 50,000 ids costs sixteen string comparisons with a cache miss each. Each
-/// map has its own random seed, so that clients cannot prepare ids that collide. The order neither depends on the seed
-/// nor reveals it.
+/// A `BTreeMap` would be slower: a lookup among 50,000 ids costs sixteen string comparisons with a
+/// cache miss each. Each map has its own random seed, so that clients cannot prepare ids that
+/// collide. The order neither depends on the seed nor reveals it.
 pub type IdMap<K, V> = indexmap::IndexMap<K, V, foldhash::fast::RandomState>;
 
 #[cfg(test)]

@@ -57,8 +57,8 @@ impl From<Uuid16> for Vec<u8> {
     }
 }
 
-/// A deterministic random generator (xoroshiro128++). To get globally unique ids, the daemon must seed the generator
-/// once with random numbers from the operating system.
+/// A deterministic random generator (xoroshiro128++). To get globally unique ids, the daemon must
+/// seed the generator once with random numbers from the operating system.
 #[derive(Clone, Debug)]
 pub struct IdSource {
     state: [u64; 2],

@@ -206,7 +206,8 @@ pub enum IdError {
 /// Longest id accepted: the longest file name Linux allows.
 pub const ID_MAX_BYTES: usize = 255;
 
-/// Validates a user-supplied id. The error does not name the field, so callers should put the field's name before it.
+/// Validates a user-supplied id. The error does not name the field, so callers should put the
+/// field's name before it.
 pub fn validate_id(id: &str) -> Result<(), IdError> {
     if id.is_empty() {
         return Err(IdError::Empty);

@@ -1,5 +1,5 @@
-//! Shared value types without I/O: ids ([`FrameworkId`], [`IdSource`]), time ([`Now`], [`Backoff`]), durability
-//! positions ([`Position`]), roles ([`validate_role`]) and resources.
+//! Shared value types without I/O: ids ([`FrameworkId`], [`IdSource`]), time ([`Now`],
+//! [`Backoff`]), durability positions ([`Position`]), roles ([`validate_role`]) and resources.
 //!
 //! [`Resources`] is a canonical list of [`Resource`]s. Each has a name, a [`Value`] ([`Scalar`],
 //! [`Ranges`] or [`ItemSet`]), and properties such as reservations, disk info and an allocation
@@ -129,5 +129,6 @@ pub use unattended::UNATTENDED;
 pub use user::user_of;
 pub use value::Value;
 
-/// The Unix user of `mezzo router`. Agents run no task as this user, which can read the keys of all routes.
+/// The Unix user of `mezzo router`. Agents run no task as this user, which can read the keys of all
+/// routes.
 pub const ROUTER_USER: &str = "mezzo-router";

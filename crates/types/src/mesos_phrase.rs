@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-/// The first words of a message for which Mesos has no code. Clients compare these words, so they must not change.
+/// The first words of a message for which Mesos has no code. Clients compare these words, so they
+/// must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MesosPhrase {
     /// The framework's id cannot be used again.
@@ -16,7 +17,8 @@ pub enum MesosPhrase {
 }
 
 impl MesosPhrase {
-    /// Returns whether `message` begins with this phrase. The rest does not count, because it may quote the caller.
+    /// Returns whether `message` begins with this phrase. The rest does not count, because it may
+    /// quote the caller.
     pub fn begins(self, message: &str) -> bool {
         message.starts_with(self.as_str())
     }

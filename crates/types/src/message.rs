@@ -119,9 +119,9 @@ impl Resources {
         for (index, message) in messages.iter().enumerate() {
             let error = |fault| ResourceError { index, name: message.name.clone(), fault };
             let resource = Resource::from_proto(message).map_err(error)?;
-            // Reject copies of a volume that differ. The list stores only the first copy, and `to_proto` repeats it. If
-            // a copy with long mount settings came before many short copies, the output would be far larger than
-            // `messages`.
+            // Reject copies of a volume that differ. The list stores only the first copy, and
+            // `to_proto` repeats it. If a copy with long mount settings came before many short
+            // copies, the output would be far larger than `messages`.
             if resources.has_conflicting_copy(&resource) {
                 return Err(error(ResourceFault::ConflictingCopy));
             }
@@ -138,8 +138,9 @@ impl Resources {
             .collect()
     }
 
-    /// Converts to messages in the older reservation format, which has only `role` and `reservation`. Returns `None` if
-    /// a reservation is refined (has more than one level), because that format cannot express it.
+    /// Converts to messages in the older reservation format, which has only `role` and
+    /// `reservation`. Returns `None` if a reservation is refined (has more than one level), because
+    /// that format cannot express it.
     pub fn to_proto_unrefined(&self) -> Option<Vec<v1::Resource>> {
         let mut messages = Vec::new();
         for (resource, copies) in self.entries() {
@@ -260,8 +261,8 @@ impl Resource {
         message
     }
 
-    /// Converts to a message in the older reservation format. Returns `None` if the reservation is refined (has more
-    /// than one level).
+    /// Converts to a message in the older reservation format. Returns `None` if the reservation is
+    /// refined (has more than one level).
     #[expect(deprecated, reason = "older frameworks understand only this format")]
     pub fn to_proto_unrefined(&self) -> Option<v1::Resource> {
         let mut message = self.to_proto();
@@ -362,8 +363,8 @@ fn read_reservations(message: &v1::Resource) -> Result<Reservations, ResourceFau
         stack.push(read_level(index + 1, info, stack.last())?);
     }
     let stack = Reservations::from(stack);
-    // Some clients set both the `reservations` list and the older `role` and `reservation` fields. Accept that if both
-    // describe the same reservation.
+    // Some clients set both the `reservations` list and the older `role` and `reservation` fields.
+    // Accept that if both describe the same reservation.
     let has_old_format =
         message.role.is_some() && old_role != UNRESERVED_ROLE || message.reservation.is_some();
     if has_old_format {

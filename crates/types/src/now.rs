@@ -1,13 +1,13 @@
-//! The current time as a value. The state machines of master and agent read no clocks, and receive the time as an
-//! argument.
+//! The current time as a value. The state machines of master and agent read no clocks, and receive
+//! the time as an argument.
 
 use std::time::Duration;
 
-/// A reading of the monotonic clock and the wall clock. The I/O code reads the clocks and passes the result to the
-/// state machine of the master or agent.
+/// A reading of the monotonic clock and the wall clock. The I/O code reads the clocks and passes
+/// the result to the state machine of the master or agent.
 ///
-/// Use `mono_ns` for deadlines and durations. Its origin is arbitrary, so it is meaningless outside the process. Use
-/// `unix_ns` for display and in messages; it can jump.
+/// Use `mono_ns` for deadlines and durations. Its origin is arbitrary, so it is meaningless outside
+/// the process. Use `unix_ns` for display and in messages; it can jump.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Now {
     /// Monotonic clock, nanoseconds.
@@ -38,7 +38,8 @@ impl Now {
         self.unix_ns as f64 / 1e9
     }
 
-    /// Returns a reading with both clocks moved forward by `step`, for virtual time in tests and simulations.
+    /// Returns a reading with both clocks moved forward by `step`, for virtual time in tests and
+    /// simulations.
     pub fn advanced(self, step: Duration) -> Now {
         let step = nanos(step);
         Now {

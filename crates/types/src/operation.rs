@@ -63,8 +63,8 @@ pub enum ResourceOperation {
 pub struct Conversion {
     pub consumed: Resources,
     pub converted: Resources,
-    /// If true, the step requires that no other copy of `consumed` exists. Each user of a shared volume holds a copy,
-    /// and the volume cannot be destroyed while it is in use.
+    /// If true, the step requires that no other copy of `consumed` exists. Each user of a shared
+    /// volume holds a copy, and the volume cannot be destroyed while it is in use.
     pub last_copy: bool,
 }
 
@@ -89,11 +89,12 @@ impl Conversion {
 }
 
 impl ResourceOperation {
-    /// Parses and validates an operation. Resources may use the `reservations` list or the older `role` field.
+    /// Parses and validates an operation. Resources may use the `reservations` list or the older
+    /// `role` field.
     ///
     /// # Errors
-    /// Returns the first violated rule. Also fails for `LAUNCH` and `LAUNCH_GROUP`, which change no reservation or
-    /// volume.
+    /// Returns the first violated rule. Also fails for `LAUNCH` and `LAUNCH_GROUP`, which change no
+    /// reservation or volume.
     pub fn from_proto(operation: &v1::offer::Operation) -> Result<Self, OperationFault> {
         read::read(operation)
     }
@@ -177,8 +178,9 @@ impl ResourceOperation {
         }
     }
 
-    /// Returns the operation with each existing volume's creator and mount settings copied from `total`, the agent's
-    /// resources. A request could give false values for these fields, because volume comparisons ignore them.
+    /// Returns the operation with each existing volume's creator and mount settings copied from
+    /// `total`, the agent's resources. A request could give false values for these fields, because
+    /// volume comparisons ignore them.
     pub fn with_volumes_of(&self, total: &Resources) -> ResourceOperation {
         if !matches!(self, Self::Destroy { .. } | Self::Grow { .. } | Self::Shrink { .. }) {
             return self.clone();
@@ -254,8 +256,9 @@ impl Resources {
         for step in steps {
             let Some(rest) = left.checked_sub(&step.consumed) else {
                 let wanted = step.consumed.clone();
-                // In the error, list only the available resources that match a wanted resource in all but amount.
-                // Listing all resources would reveal the reservations of other roles.
+                // In the error, list only the available resources that match a wanted resource in
+                // all but amount. Listing all resources would reveal the reservations of other
+                // roles.
                 let left = left.filter(|left| wanted.iter().any(|wanted| wanted.is_alike(left)));
                 return Err(ConversionError::Missing { wanted, left });
             };
@@ -277,8 +280,9 @@ impl Resource {
         dynamic || self.persistence_id().is_some()
     }
 
-    /// Returns the conversion from this resource's original form to its current form. The original form is the resource
-    /// as the agent's configuration declares it: without dynamic reservations and without a volume.
+    /// Returns the conversion from this resource's original form to its current form. The original
+    /// form is the resource as the agent's configuration declares it: without dynamic reservations
+    /// and without a volume.
     pub fn conversion_from_configured(&self) -> Conversion {
         let mut configured = without_volume(self);
         let static_levels = self.reservations.iter().take(1);

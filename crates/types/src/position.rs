@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-/// The sequence number of a `Persist` effect (a state machine's request to write to disk), counted from 1. A message
-/// that carries a position is sent only once all `Persist` effects up to that position are durable. A message with
-/// position 0 is sent immediately.
+/// The sequence number of a `Persist` effect (a state machine's request to write to disk), counted
+/// from 1. A message that carries a position is sent only once all `Persist` effects up to that
+/// position are durable. A message with position 0 is sent immediately.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Position(pub u64);
 

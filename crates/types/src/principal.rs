@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 /// The name of a framework's owner, of an agent's credential or of an operator. Cheap to clone.
 ///
-/// Limits per tenant are keyed by `Option<Principal>`: all callers without a principal count as one tenant.
+/// Limits per tenant are keyed by `Option<Principal>`: all callers without a principal count as one
+/// tenant.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Principal(pub Arc<str>);
 
@@ -16,7 +17,8 @@ impl Principal {
         Principal(name.into())
     }
 
-    /// Returns `None` for the empty name, which stands for a missing principal in messages and records.
+    /// Returns `None` for the empty name, which stands for a missing principal in messages and
+    /// records.
     pub fn non_empty(name: &str) -> Option<Principal> {
         (!name.is_empty()).then(|| Principal::new(name))
     }

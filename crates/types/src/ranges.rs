@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-/// A set of numbers, stored as inclusive ranges. The ranges are sorted and neither overlap nor touch, so each set has
-/// exactly one representation.
+/// A set of numbers, stored as inclusive ranges. The ranges are sorted and neither overlap nor
+/// touch, so each set has exactly one representation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ranges(Vec<(u64, u64)>);
 

@@ -123,7 +123,8 @@ impl fmt::Debug for ResourceName {
     }
 }
 
-/// Key-value pairs that users attach to a resource. They are kept sorted, because their order has no meaning.
+/// Key-value pairs that users attach to a resource. They are kept sorted, because their order has
+/// no meaning.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Labels(Vec<(String, Option<String>)>);
 
@@ -161,7 +162,8 @@ pub struct Reservation {
     pub labels: Labels,
 }
 
-/// The stack of a resource's reservations, from ancestor role to descendant role. Empty for an unreserved resource.
+/// The stack of a resource's reservations, from ancestor role to descendant role. Empty for an
+/// unreserved resource.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Reservations(Option<Arc<[Reservation]>>);
 
@@ -319,7 +321,8 @@ impl Resource {
         self.disk.as_ref().and_then(|disk| disk.persistence_id())
     }
 
-    /// Returns the persistence id and the role of a volume. Together they identify the volume on its agent.
+    /// Returns the persistence id and the role of a volume. Together they identify the volume on
+    /// its agent.
     pub fn volume_key(&self) -> Option<(&str, &str)> {
         Some((self.persistence_id()?, self.reservation_role()?))
     }
@@ -330,15 +333,15 @@ impl Resource {
         self.order(other) == Ordering::Equal
     }
 
-    /// Returns whether this resource never merges with an equal resource, so that [`Resources`](crate::Resources)
-    /// counts its copies instead of adding the amounts. True for shared volumes, persistent volumes and indivisible
-    /// disks.
+    /// Returns whether this resource never merges with an equal resource, so that
+    /// [`Resources`](crate::Resources) counts its copies instead of adding the amounts. True for
+    /// shared volumes, persistent volumes and indivisible disks.
     pub(crate) fn counts_copies(&self) -> bool {
         self.shared || self.disk.as_ref().is_some_and(|disk| disk.is_indivisible())
     }
 
-    /// Compares resources for sorting. `Equal` means that the resources can be merged, or are copies of the same
-    /// volume or indivisible disk.
+    /// Compares resources for sorting. `Equal` means that the resources can be merged, or are
+    /// copies of the same volume or indivisible disk.
     pub(crate) fn order(&self, other: &Resource) -> Ordering {
         self.name
             .cmp(&other.name)
@@ -376,8 +379,8 @@ impl PartialEq for Resource {
 
 impl Eq for Resource {}
 
-/// Formats as `cpus:2`, or `cpus(web):2` for a static reservation. Each further property has its own brackets:
-/// `disk(dynamic web by alice)[mount:/mnt/d1][volume data]{revocable}<shared>:512`.
+/// Formats as `cpus:2`, or `cpus(web):2` for a static reservation. Each further property has its
+/// own brackets: `disk(dynamic web by alice)[mount:/mnt/d1][volume data]{revocable}<shared>:512`.
 impl fmt::Display for Resource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.name)?;

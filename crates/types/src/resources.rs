@@ -16,16 +16,18 @@ use crate::{Ranges, Scalar};
 /// time.
 pub const RESOURCES_MAX: usize = 1000;
 
-/// Resources in canonical form: sorted, with fungible resources merged and no empty entries. Equality therefore does
-/// not depend on how a list was built.
+/// Resources in canonical form: sorted, with fungible resources merged and no empty entries.
+/// Equality therefore does not depend on how a list was built.
 ///
-/// The list is a sorted vector, which is faster than a map for an agent's few entries. It is copy-on-write, because
-/// offers, the master's records of agents and the allocator hold many copies of the same lists.
+/// The list is a sorted vector, which is faster than a map for an agent's few entries. It is
+/// copy-on-write, because offers, the master's records of agents and the allocator hold many copies
+/// of the same lists.
 #[derive(Clone, Default)]
 pub struct Resources(Option<Arc<Vec<Entry>>>);
 
-/// A resource and its number of copies. Equal resources are normally merged by adding their amounts, so `copies` is 1.
-/// Only volumes and indivisible disks, which cannot be merged, can have more copies.
+/// A resource and its number of copies. Equal resources are normally merged by adding their
+/// amounts, so `copies` is 1. Only volumes and indivisible disks, which cannot be merged, can have
+/// more copies.
 #[derive(Clone, PartialEq, Eq)]
 struct Entry {
     resource: Resource,
@@ -53,8 +55,8 @@ impl Resources {
         Resources(None)
     }
 
-    /// Sums a long list of resources in O(n log n). Inserting the resources without sorting them first would take
-    /// quadratic time.
+    /// Sums a long list of resources in O(n log n). Inserting the resources without sorting them
+    /// first would take quadratic time.
     pub fn from_unsorted<'a>(resources: impl IntoIterator<Item = &'a Resource>) -> Resources {
         let mut sorted = Vec::from_iter(resources);
         sorted.sort_by(|left, right| left.order(right));
@@ -121,8 +123,8 @@ impl Resources {
     /// Adds one resource of a list that is being parsed.
     ///
     /// # Errors
-    /// Fails with the merged amount if that amount exceeds [`Scalar::MAX`]. A list with such an amount could be written
-    /// to the log or sent to an agent, but not parsed again.
+    /// Fails with the merged amount if that amount exceeds [`Scalar::MAX`]. A list with such an
+    /// amount could be written to the log or sent to an agent, but not parsed again.
     pub(crate) fn try_insert(&mut self, resource: Resource) -> Result<(), Scalar> {
         if let (Ok(index), Value::Scalar(added)) = (self.position(&resource), &resource.value)
             && let Value::Scalar(held) = &self.list()[index].resource.value
@@ -135,7 +137,8 @@ impl Resources {
         Ok(())
     }
 
-    /// Returns whether the list has the same volume or indivisible disk with another creator or other mount settings.
+    /// Returns whether the list has the same volume or indivisible disk with another creator or
+    /// other mount settings.
     pub(crate) fn has_conflicting_copy(&self, resource: &Resource) -> bool {
         resource.counts_copies()
             && self
@@ -223,8 +226,8 @@ impl Resources {
         Resources((!kept.is_empty()).then(|| Arc::new(kept)))
     }
 
-    /// Returns a copy with `change` applied to each resource. Resources that then differ only in amount are merged,
-    /// unless they are indivisible or shared.
+    /// Returns a copy with `change` applied to each resource. Resources that then differ only in
+    /// amount are merged, unless they are indivisible or shared.
     pub fn map(&self, mut change: impl FnMut(&mut Resource)) -> Resources {
         let mut changed = Resources(Some(Arc::new(Vec::with_capacity(self.list().len()))));
         for entry in self.list() {

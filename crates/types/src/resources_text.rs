@@ -8,8 +8,8 @@
 //! ```
 //!
 //! Whitespace around any part is ignored. A role creates a static reservation. Disks and volumes
-//! need the JSON form, an array of `Resource` messages. The numbers of `mem` and `disk` are megabytes,
-//! or have a unit: `mem:2G`.
+//! need the JSON form, an array of `Resource` messages. The numbers of `mem` and `disk` are
+//! megabytes, or have a unit: `mem:2G`.
 
 use mezzo_proto::json::{self, JsonError};
 use mezzo_proto::v1;

@@ -28,11 +28,12 @@ pub enum RoleError {
     TooDeep { levels: usize },
 }
 
-/// Maximum length of a role name in a request, in bytes. A long name is costly, because it is repeated in every
-/// resource of a task, and in every record of that task.
+/// Maximum length of a role name in a request, in bytes. A long name is costly, because it is
+/// repeated in every resource of a task, and in every record of that task.
 pub const ROLE_BYTES_MAX: usize = 1024;
 
-/// Maximum number of components of a new role. Every ancestor is a role, too, with its own state and metrics.
+/// Maximum number of components of a new role. Every ancestor is a role, too, with its own state
+/// and metrics.
 const ROLE_LEVELS_MAX: usize = 16;
 
 /// Validates a role from a request. `*` alone is valid.

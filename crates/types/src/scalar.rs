@@ -19,8 +19,9 @@ pub enum ScalarError {
 impl Scalar {
     pub const ZERO: Scalar = Scalar(0);
     pub const ONE: Scalar = Scalar(1000);
-    /// The largest amount, 10^12 (an exabyte in MB). That is 10^15 thousandths, which a double holds exactly, so
-    /// every amount round-trips on the wire. Thousands of such amounts add up without overflow.
+    /// The largest amount, 10^12 (an exabyte in MB). That is 10^15 thousandths, which a double
+    /// holds exactly, so every amount round-trips on the wire. Thousands of such amounts add up
+    /// without overflow.
     pub const MAX: Scalar = Scalar(1_000_000_000_000_000);
 
     pub const fn from_thousandths(thousandths: i64) -> Scalar {

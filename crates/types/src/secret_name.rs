@@ -24,7 +24,8 @@ pub struct SecretName {
     pub version: Option<u64>,
 }
 
-/// A text that names no secret in the store. An agent's own source of secrets may still accept the text.
+/// A text that names no secret in the store. An agent's own source of secrets may still accept the
+/// text.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SecretNameError {
     #[error("the secret's name has {0} bytes; the maximum is {NAME_BYTES_MAX}")]
@@ -45,7 +46,8 @@ pub enum SecretNameError {
 }
 
 impl SecretName {
-    /// Reads a task's reference. Its `key` is the last part of the name, and either field may end in the version.
+    /// Reads a task's reference. Its `key` is the last part of the name, and either field may end
+    /// in the version.
     ///
     /// # Errors
     /// The name or the version is invalid.
@@ -68,7 +70,8 @@ impl SecretName {
     }
 }
 
-/// Returns the role of a service's own tasks. `parent` is the role of the apps that may refer to the service.
+/// Returns the role of a service's own tasks. `parent` is the role of the apps that may refer to
+/// the service.
 pub fn service_role(parent: &str, service: &str) -> String {
     format!("{parent}/{service}")
 }

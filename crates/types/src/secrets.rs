@@ -1,12 +1,14 @@
-//! Redaction of inline secrets. Only the task receives their values. In persisted or displayed messages a secret is
-//! *withheld*: it has type VALUE but no value. This form always means that Mezzo removed the value, because frameworks
-//! are not allowed to send such a secret.
+//! Redaction of inline secrets. Only the task receives their values. In persisted or displayed
+//! messages a secret is *withheld*: it has type VALUE but no value. This form always means that
+//! Mezzo removed the value, because frameworks are not allowed to send such a secret.
 //!
-//! A value from the masters' store has type VALUE and keeps its reference. Frameworks cannot send that form either.
+//! A value from the masters' store has type VALUE and keeps its reference. Frameworks cannot send
+//! that form either.
 
 use mezzo_proto::v1;
 
-/// The `key` in the reference of a registry login that the master has added. No stored name contains it.
+/// The `key` in the reference of a registry login that the master has added. No stored name
+/// contains it.
 pub const ATTACHED_LOGIN_KEY: &str = "(login)";
 
 /// A message that may contain secrets.
@@ -49,7 +51,8 @@ pub fn pull_secrets(
     images.map(|image| (&*image.name, &mut image.config)).chain(docker)
 }
 
-/// Undoes the insertion of stored values and logins, so that an agent's report equals the framework's `executor`.
+/// Undoes the insertion of stored values and logins, so that an agent's report equals the
+/// framework's `executor`.
 pub fn restore_references(executor: &mut v1::ExecutorInfo) {
     for (_, config) in executor.container.iter_mut().flat_map(pull_secrets) {
         let reference = config.as_ref().and_then(|secret| secret.reference.as_ref());

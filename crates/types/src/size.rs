@@ -1,7 +1,7 @@
 //! Sizes as text: a number and a unit, such as `10M`, `10MB` or `1.5GiB`.
 //!
-//! As in Mesos and Docker, all units are powers of 1024. A bare number means megabytes to Mesos and bytes to Docker, so
-//! the caller chooses its meaning.
+//! As in Mesos and Docker, all units are powers of 1024. A bare number means megabytes to Mesos and
+//! bytes to Docker, so the caller chooses its meaning.
 
 const MEGABYTE: u64 = 1 << 20;
 
@@ -28,7 +28,8 @@ pub fn parse_size(text: &str) -> Result<u64, SizeError> {
     Ok(parse_bytes(text, None)? as u64)
 }
 
-/// Parses a size into megabytes, the unit of the resources `mem` and `disk`. A bare number means megabytes.
+/// Parses a size into megabytes, the unit of the resources `mem` and `disk`. A bare number means
+/// megabytes.
 ///
 /// # Errors
 /// The number or the unit is invalid, or the size is negative or too large.

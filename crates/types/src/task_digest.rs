@@ -1,4 +1,5 @@
-//! [`TaskDigest`]: a hash that lets an agent and the master compare their tasks without exchanging the task lists.
+//! [`TaskDigest`]: a hash that lets an agent and the master compare their tasks without exchanging
+//! the task lists.
 
 use mezzo_proto::v1::FrameworkInfo;
 use prost::Message;
@@ -26,8 +27,8 @@ impl TaskDigest {
         for info in frameworks {
             add(&info.encode_to_vec());
         }
-        // Hash an empty part to separate the frameworks from the tasks. That is unambiguous, because an encoded
-        // `FrameworkInfo` is never empty.
+        // Hash an empty part to separate the frameworks from the tasks. That is unambiguous,
+        // because an encoded `FrameworkInfo` is never empty.
         add(b"");
         for (framework, task) in tasks {
             add(framework.as_str().as_bytes());

@@ -3,16 +3,16 @@
 use mezzo_proto::v1::{Labels, TaskStatus};
 use mezzo_proto::{Required, memory_of};
 
-/// Maximum number of stored statuses per task. Only a flapping task exceeds the limit. Its oldest statuses are then
-/// dropped.
+/// Maximum number of stored statuses per task. Only a flapping task exceeds the limit. Its oldest
+/// statuses are then dropped.
 pub const STATUSES_MAX: usize = 16;
 
-/// Maximum total size of a task's stored statuses, excluding the newest status. These older statuses need their own
-/// limit, because the memory budgets of principals do not count them.
+/// Maximum total size of a task's stored statuses, excluding the newest status. These older
+/// statuses need their own limit, because the memory budgets of principals do not count them.
 pub const EARLIER_STATUSES_BYTES_MAX: usize = 8 << 10;
 
-/// Appends a status to a task's history, and drops the oldest statuses beyond the limits. As in Mesos, the status
-/// replaces the last status if both have the same state.
+/// Appends a status to a task's history, and drops the oldest statuses beyond the limits. As in
+/// Mesos, the status replaces the last status if both have the same state.
 pub fn push_status(history: &mut Vec<TaskStatus>, status: TaskStatus) {
     history.pop_if(|last| last.state == status.state);
     while history.len() >= STATUSES_MAX
@@ -42,11 +42,11 @@ pub fn essential_status(status: &TaskStatus) -> TaskStatus {
     }
 }
 
-/// Estimates the memory that a status takes. The encoded length is not enough: a list element can take sixty times as
-/// much in memory as on the wire.
+/// Estimates the memory that a status takes. The encoded length is not enough: a list element can
+/// take sixty times as much in memory as on the wire.
 ///
-/// This function runs for every update, so it adds up the sizes of the common lists itself. The general [`memory_of`]
-/// is slower, because it encodes the status.
+/// This function runs for every update, so it adds up the sizes of the common lists itself. The
+/// general [`memory_of`] is slower, because it encodes the status.
 pub fn status_bytes(status: &TaskStatus) -> usize {
     fn length(message: &impl Required) -> usize {
         message.encoded_len()

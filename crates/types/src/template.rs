@@ -1,4 +1,5 @@
-//! Templates of configuration files, in which `{{ NAME }}` stands for an environment variable of the task.
+//! Templates of configuration files, in which `{{ NAME }}` stands for an environment variable of
+//! the task.
 
 const OPEN: &str = "{{";
 const CLOSE: &str = "}}";
@@ -23,7 +24,8 @@ pub enum TemplateError {
     TooLarge { max: usize },
 }
 
-/// Replaces each `{{ NAME }}` by the result of `variable`. Values are inserted unchanged, and are not searched for names.
+/// Replaces each `{{ NAME }}` by the result of `variable`. Values are inserted unchanged, and are
+/// not searched for names.
 ///
 /// # Errors
 /// The template is malformed, a variable is unknown, or the result would exceed `bytes_max`.
@@ -59,7 +61,8 @@ pub fn render_template<'a>(
     Ok(output)
 }
 
-/// Checks the syntax of a template. Only the agent knows all variables, because an image adds its own.
+/// Checks the syntax of a template. Only the agent knows all variables, because an image adds its
+/// own.
 ///
 /// # Errors
 /// The template is malformed.

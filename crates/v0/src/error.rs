@@ -87,7 +87,8 @@ impl Error {
             Error::Transport | Error::Upid(_) | Error::Malformed(_) => StatusCode::BAD_REQUEST,
             Error::Receiver(_) => StatusCode::NOT_FOUND,
             Error::Body(error) => error.status(),
-            // As in Mesos, the status only confirms the delivery. mesos-go reports any other status as a fatal error.
+            // As in Mesos, the status only confirms the delivery. mesos-go reports any other status
+            // as a fatal error.
             _ => return StatusCode::ACCEPTED.into_response(),
         };
         (status, self.reason() + "\n").into_response()

@@ -33,7 +33,8 @@ impl Route {
     }
 }
 
-/// A connection on which messages are pipelined. Drivers need not respond, which rules out an HTTP client library.
+/// A connection on which messages are pipelined. Drivers need not respond, which rules out an HTTP
+/// client library.
 pub(crate) struct Link {
     route: Route,
     responses: OwnedReadHalf,
@@ -41,7 +42,8 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    /// Connects `socket`. Drivers send no heartbeats, so the kernel ends a link that is dead for `peer_timeout`.
+    /// Connects `socket`. Drivers send no heartbeats, so the kernel ends a link that is dead for
+    /// `peer_timeout`.
     pub(crate) async fn open(
         socket: io::Result<TcpSocket>,
         route: Route,
@@ -78,7 +80,8 @@ impl Link {
         result.map_err(|cause| self.route.error(cause))
     }
 
-    /// Waits for `future`, and sends the buffered messages meanwhile. Returns `None` if the link ends first.
+    /// Waits for `future`, and sends the buffered messages meanwhile. Returns `None` if the link
+    /// ends first.
     pub(crate) async fn wait_for<T>(&mut self, future: impl Future<Output = T>) -> Option<T> {
         // Flushing and draining are cancel-safe.
         let ended = async { tokio::try_join!(self.requests.flush(), drain(&mut self.responses)) };
@@ -89,8 +92,8 @@ impl Link {
         }
     }
 
-    /// Sends the buffered messages, and lets the driver close the link. Closing with unread responses would reset the
-    /// connection, and could lose messages.
+    /// Sends the buffered messages, and lets the driver close the link. Closing with unread
+    /// responses would reset the connection, and could lose messages.
     pub(crate) async fn close(mut self) {
         let ended =
             async { tokio::try_join!(self.requests.shutdown(), drain(&mut self.responses)) };

@@ -31,7 +31,8 @@ impl FromStr for Upid {
     fn from_str(text: &str) -> Result<Self, Error> {
         let invalid = || Error::Upid(text.to_owned());
         let (id, address) = text.split_once('@').ok_or_else(invalid)?;
-        // The id becomes part of a request line. Other characters would let the sender compose that request.
+        // The id becomes part of a request line. Other characters would let the sender compose that
+        // request.
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_()".contains(&byte);
         if !(1..=ID_BYTES_MAX).contains(&id.len()) || !id.bytes().all(is_allowed) {
             return Err(invalid());

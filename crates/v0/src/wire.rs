@@ -1,7 +1,8 @@
 //! Reads and writes protobuf field by field.
 //!
-//! v0 and v1 encode their nested types, such as `TaskInfo`, identically; only the outer messages differ. Moving encoded
-//! fields keeps unknown fields, and builds no lists before the v1 decoder has checked their size.
+//! v0 and v1 encode their nested types, such as `TaskInfo`, identically; only the outer messages
+//! differ. Moving encoded fields keeps unknown fields, and builds no lists before the v1 decoder
+//! has checked their size.
 
 use bytes::Bytes;
 use mezzo_proto::DecodeError;

@@ -1,7 +1,8 @@
 //! The leader's REST API: `/v2` of Marathon 1.10, and `/mezzo/v1`.
 //!
-//! A handler is a plain function of the state and the request. Every change of a definition passes through
-//! `changes`, which checks the caller's permissions for each app that the change would touch.
+//! A handler is a plain function of the state and the request. Every change of a definition passes
+//! through `changes`, which checks the caller's permissions for each app that the change would
+//! touch.
 
 mod acme;
 mod apps;
@@ -121,8 +122,9 @@ async fn answer(
     }
 }
 
-/// Runs a handler in the leader's loop, and again after getting the secrets or the account that the handler asks for.
-/// A definition that newer settings of the cluster network may allow also gets a second attempt.
+/// Runs a handler in the leader's loop, and again after getting the secrets or the account that the
+/// handler asks for. A definition that newer settings of the cluster network may allow also gets a
+/// second attempt.
 async fn write(
     leader: &Handle,
     mut call: Call,

@@ -1,4 +1,5 @@
-//! The router in the scheduler's own process. It follows the leader like any other router, but stores nothing.
+//! The router in the scheduler's own process. It follows the leader like any other router, but
+//! stores nothing.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, TcpListener};
@@ -12,7 +13,8 @@ use mezzo_telemetry::Metrics;
 
 use crate::{Flags, MarathonError};
 
-/// Time for open requests when the scheduler stops. It is short, because the ports are closed until the next start.
+/// Time for open requests when the scheduler stops. It is short, because the ports are closed until
+/// the next start.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Maximum number of client connections. Their buffers count against the scheduler's memory limit.
@@ -64,7 +66,8 @@ pub(crate) async fn bind(
     Ok(daemon)
 }
 
-/// Returns the ports whose TCP routes listen on another address. Many Compose files publish 8080, the API's port.
+/// Returns the ports whose TCP routes listen on another address. Many Compose files publish 8080,
+/// the API's port.
 pub(crate) fn moved_ports(flags: &Flags, replica: &Replica) -> BTreeMap<u16, IpAddr> {
     if !flags.is_dev {
         return BTreeMap::new();

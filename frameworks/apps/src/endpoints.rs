@@ -75,7 +75,8 @@ pub(crate) fn rules(core: &Scheduler, id: &PathId) -> Vec<Rule> {
     rules
 }
 
-/// An update may have reordered the ports, so an outdated instance keeps the ports that it was started with.
+/// An update may have reordered the ports, so an outdated instance keeps the ports that it was
+/// started with.
 fn former_port_indexes(
     core: &Scheduler,
     started: &App,
@@ -89,13 +90,15 @@ fn former_port_indexes(
     routes.map(|route| (route.key(), route.port_index)).collect()
 }
 
-/// Returns `host:port` for each port of an instance. A port without a host port is reached at the container's address.
+/// Returns `host:port` for each port of an instance. A port without a host port is reached at the
+/// container's address.
 pub(crate) fn addresses(instance: &Instance) -> Vec<Option<String>> {
     let Instance { app, agent, task, .. } = instance;
     let own_ip =
         LazyCell::new(|| if app.has_routable_address() { task.addresses.first() } else { None });
     let ports = app.assigned_ports(&task.ports).into_iter().map(|port| match port.host_port {
-        // Any other address, such as 127.0.0.1 or Docker's 172.17.0.1, could lead a router to its own machine.
+        // Any other address, such as 127.0.0.1 or Docker's 172.17.0.1, could lead a router to its
+        // own machine.
         Some(_) if port.host_ip.is_some_and(|ip| agent.ip != Some(ip)) => None,
         Some(port) => Some(host_address(agent, port)),
         None => own_ip.map(|ip| SocketAddr::new(*ip, port.container_port).to_string()),

@@ -6,7 +6,8 @@ use std::time::Duration;
 use mezzo_access::SchedulerKind;
 use mezzo_types::parse_duration;
 
-/// Settings of the app scheduler. All copies must have the same settings, apart from their addresses.
+/// Settings of the app scheduler. All copies must have the same settings, apart from their
+/// addresses.
 #[derive(Debug, Clone, clap::Args)]
 #[group(id = "marathon_flags")]
 #[command(next_help_heading = "Network")]
@@ -35,8 +36,8 @@ pub struct Flags {
     #[arg(long)]
     pub no_router: bool,
 
-    /// Turn marathon-lb's labels and the service ports into routes, for the apps with this HAPROXY_GROUP. The group is
-    /// stored for later leaders; '' turns the labels off.
+    /// Turn marathon-lb's labels and the service ports into routes, for the apps with this
+    /// HAPROXY_GROUP. The group is stored for later leaders; '' turns the labels off.
     #[arg(long, value_name = "GROUP")]
     pub haproxy_group: Option<String>,
 
@@ -54,7 +55,8 @@ pub struct Flags {
     #[arg(help_heading = "Apps")]
     pub mesos_role: String,
 
-    /// Let waiting instances evict the tasks of preemptible roles. The masters need --preempt-after.
+    /// Let waiting instances evict the tasks of preemptible roles. The masters need
+    /// --preempt-after.
     #[arg(long, help_heading = "Apps")]
     pub preempt: bool,
 
@@ -82,12 +84,14 @@ pub struct Flags {
     #[arg(help_heading = "Apps")]
     pub local_port_max: u16,
 
-    /// Maximum number of concurrent deployments. Beyond it, each top-level group still gets an equal share.
+    /// Maximum number of concurrent deployments. Beyond it, each top-level group still gets an
+    /// equal share.
     #[arg(long, alias = "max_running_deployments", value_name = "COUNT", default_value_t = 100)]
     #[arg(help_heading = "Apps")]
     pub max_running_deployments: usize,
 
-    /// Time after which a task that has not started is replaced. Includes the download of its image.
+    /// Time after which a task that has not started is replaced. Includes the download of its
+    /// image.
     #[arg(long, value_name = "TIME", default_value = "5mins", value_parser = parse_duration)]
     #[arg(help_heading = "Apps")]
     pub task_launch_timeout: Duration,

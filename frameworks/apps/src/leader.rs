@@ -169,7 +169,8 @@ impl Apps {
         Ok(())
     }
 
-    /// Lets the core judge the labels of apps from before `--haproxy-group`, once the names of the masters are known.
+    /// Lets the core judge the labels of apps from before `--haproxy-group`, once the names of the
+    /// masters are known.
     async fn decide_labels(&self, state: &mut State, term: &Term) {
         if let Some(leading) = &state.master
             && state.core.catalog().has_undecided_labels()
@@ -181,7 +182,8 @@ impl Apps {
         }
     }
 
-    /// Queues a call. A kill first waits until the routers have dropped the instance and finished its requests.
+    /// Queues a call. A kill first waits until the routers have dropped the instance and finished
+    /// its requests.
     fn push_call(&mut self, state: &mut State, call: Call, term: &mut Term) {
         state.send_checkpoint();
         let requests = call.kill.as_ref().and_then(|kill| {
@@ -225,7 +227,8 @@ impl Apps {
         state.core.handle(state.now(), Input::Inventory(Box::new(inventory)));
     }
 
-    /// Drops the backends from before a restore that the endpoints of this round have not confirmed.
+    /// Drops the backends from before a restore that the endpoints of this round have not
+    /// confirmed.
     fn update_recovery(&mut self, state: &mut State) {
         let hosts = std::mem::take(&mut self.new_hosts);
         let update = match state.core.is_recovering(state.now()) {

@@ -1,4 +1,5 @@
-//! The leader's knowledge of the routers. Reports bypass the leader's loop, so a slow round makes no router look dead.
+//! The leader's knowledge of the routers. Reports bypass the leader's loop, so a slow round makes
+//! no router look dead.
 
 mod fleet;
 mod history;
@@ -39,8 +40,9 @@ impl Routers {
         woken
     }
 
-    /// Returns a future that ends when the live routers have applied the last checkpoint and have no requests to
-    /// `backends`, or `None` if that is already true. The caller must limit the wait.
+    /// Returns a future that ends when the live routers have applied the last checkpoint and have
+    /// no requests to `backends`, or `None` if that is already true. The caller must limit the
+    /// wait.
     pub(crate) fn released(&self, backends: Vec<String>) -> Option<BoxFuture<'static, ()>> {
         let mut fleet = self.0.subscribe();
         let wanted = fleet.borrow().checkpoint();

@@ -101,11 +101,13 @@ impl Server {
         let Server { node, shell, router } = self;
         let apps = Apps { node: Arc::clone(&node), new_hosts: Default::default() };
         let scheduling = shell.run(apps, node, heartbeat, ready, shutdown);
-        // The boxes make rustc compile this daemon once, in its own crate (docs/decisions/0002-two-profiles.md).
+        // The boxes make rustc compile this daemon once, in its own crate
+        // (docs/decisions/0002-two-profiles.md).
         Box::pin(async move {
             let Some(router) = router else { return Ok(scheduling.await?) };
             let (stop, stopped) = oneshot::channel::<()>();
-            // In a task of its own, the router follows and reports during long rounds of the scheduler.
+            // In a task of its own, the router follows and reports during long rounds of the
+            // scheduler.
             let mut routing =
                 tokio::spawn(router.run(async { stopped.await.unwrap_or(()) }, || {}));
             let routed = tokio::select! {

@@ -1,4 +1,5 @@
-//! The JSON of Marathon 1.10. Strict clients fail on unknown keys, so nothing is added unless a request asks for it.
+//! The JSON of Marathon 1.10. Strict clients fail on unknown keys, so nothing is added unless a
+//! request asks for it.
 
 mod app;
 mod deployment;

@@ -15,7 +15,8 @@ use mezzo_sdk::v1::secrets::{KeyState, Status};
 use mezzo_services_core::{SERVICE_PREFIX, Scheduler};
 use tokio::time::{Instant, timeout};
 
-/// Interval of checks while the masters' key is unknown or wrong. No event reports the end of either.
+/// Interval of checks while the masters' key is unknown or wrong. No event reports the end of
+/// either.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum time for which asking for the key delays a round.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -25,7 +26,8 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct Encryption {
     status: Option<Status>,
     next_check: Option<Instant>,
-    /// Keys of the records that stay plain while the key is wrong, so that their services are still supervised.
+    /// Keys of the records that stay plain while the key is wrong, so that their services are still
+    /// supervised.
     kept_plain: BTreeSet<String>,
     must_reload: bool,
 }
@@ -90,7 +92,8 @@ impl Encryption {
         Ok(())
     }
 
-    /// Turns the core's changes into a batch in which the records of services are marked for encryption.
+    /// Turns the core's changes into a batch in which the records of services are marked for
+    /// encryption.
     pub(crate) fn batch(&self, changes: Vec<(String, Option<Vec<u8>>)>) -> Batch {
         let mut batch = Batch::new();
         for (key, value) in changes {

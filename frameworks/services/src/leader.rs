@@ -65,7 +65,8 @@ impl Framework for Services {
         for error in core.restore_errors() {
             tracing::error!(error = %chain(error), "leaving a service as it is");
         }
-        // The core adds its roles afterwards, so that a denied role cannot prevent the subscription.
+        // The core adds its roles afterwards, so that a denied role cannot prevent the
+        // subscription.
         let framework = mezzo_sdk::Framework::new(&daemon.replica.name, &daemon.user)
             .capability(v1::framework_info::capability::Type::AgentConditions);
         let info = v1::FrameworkInfo {

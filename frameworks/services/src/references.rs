@@ -1,7 +1,7 @@
 //! Copies the endpoints of services into the masters' secret store, from which apps receive them.
 //!
-//! Apps can thus start while this scheduler is down. The copy is made in the round that changes an endpoint, unless the
-//! master is slow.
+//! Apps can thus start while this scheduler is down. The copy is made in the round that changes an
+//! endpoint, unless the master is slow.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -39,7 +39,8 @@ pub(crate) struct References {
     /// The services whose latest copy failed, with the cause.
     failed: BTreeMap<String, String>,
     retry_at: Option<Instant>,
-    /// True if the master was slow or did not list the secrets. New changes then wait for the retry too.
+    /// True if the master was slow or did not list the secrets. New changes then wait for the retry
+    /// too.
     is_paused: bool,
 }
 

@@ -11,7 +11,8 @@ use mezzo_telemetry::Heartbeat;
 use crate::leader::Services;
 use crate::metrics::Instruments;
 
-/// Settings of the service scheduler. All copies must have the same settings, apart from their addresses.
+/// Settings of the service scheduler. All copies must have the same settings, apart from their
+/// addresses.
 #[derive(Debug, Clone, clap::Args)]
 #[group(id = "service_scheduler_flags")]
 pub struct Flags {
@@ -68,7 +69,8 @@ impl Server {
         shutdown: BoxFuture<'static, ()>,
     ) -> BoxFuture<'static, Result<(), ShellError>> {
         let services = Services(Arc::clone(&self.daemon));
-        // The boxes make rustc compile this daemon once, in its own crate (docs/decisions/0002-two-profiles.md).
+        // The boxes make rustc compile this daemon once, in its own crate
+        // (docs/decisions/0002-two-profiles.md).
         Box::pin(self.shell.run(services, self.daemon, heartbeat, ready, shutdown))
     }
 }

@@ -18,18 +18,22 @@ use crate::read_only::CallFilter;
 /// Time for which a new leader tries to subscribe before it lets another copy try.
 const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Bounds of the pause between attempts to subscribe. Failed instances are not replaced in the meantime.
+/// Bounds of the pause between attempts to subscribe. Failed instances are not replaced in the
+/// meantime.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// Maximum time for which requests delay a kill; a WebSocket may never end. It is below the time after which the core
-/// repeats a kill, so the core's limit on unanswered kills also limits the delayed kills.
+/// Maximum time for which requests delay a kill; a WebSocket may never end. It is below the time
+/// after which the core repeats a kill, so the core's limit on unanswered kills also limits the
+/// delayed kills.
 const KILL_DELAY_MAX: Duration = Duration::from_secs(20);
 
-/// Pause before an update of the roles is repeated. The master does not report when its disk has space again.
+/// Pause before an update of the roles is repeated. The master does not report when its disk has
+/// space again.
 const ROLES_PAUSE: Duration = Duration::from_secs(2);
 
-/// Maximum time for which a round waits for offers: twice the masters' default `--allocation-interval`.
+/// Maximum time for which a round waits for offers: twice the masters' default
+/// `--allocation-interval`.
 const OFFERS_WAIT: Duration = Duration::from_millis(10);
 
 #[derive(Debug, PartialEq)]
@@ -45,7 +49,8 @@ pub struct Connection {
     info: v1::FrameworkInfo,
     /// Roles that the masters' ACLs deny the scheduler.
     denied_roles: BTreeSet<String>,
-    /// The update of the roles that the master has refused for now, with the time of the next attempt.
+    /// The update of the roles that the master has refused for now, with the time of the next
+    /// attempt.
     postponed: Option<(Instant, PostponedRoles)>,
     /// Calls of the current round.
     outbox: Vec<Outgoing>,
@@ -103,8 +108,8 @@ impl Connection {
         self.outbox.push(Outgoing::Call(call));
     }
 
-    /// Sends `revive` at once, and waits briefly for the next event, which usually has the offers. A REVIVE confirms no
-    /// change, so it need not wait until the round is stored.
+    /// Sends `revive` at once, and waits briefly for the next event, which usually has the offers.
+    /// A REVIVE confirms no change, so it need not wait until the round is stored.
     pub async fn request_offers(&mut self, revive: Call) -> Option<Event> {
         self.send_outgoing(Outgoing::Call(revive)).await;
         // The next call of `next` repeats an error.
@@ -173,8 +178,9 @@ impl Connection {
         self.calls.queue(call).await;
     }
 
-    /// Sends a list of demands. The master may refuse a regular expression or its cost, and would then keep the
-    /// previous list. The list is therefore repeated without constraints, which rules out preemption for those demands.
+    /// Sends a list of demands. The master may refuse a regular expression or its cost, and would
+    /// then keep the previous list. The list is therefore repeated without constraints, which rules
+    /// out preemption for those demands.
     async fn send_demands(&mut self, mut call: Call) {
         let Some(list) = &call.demand else { return };
         if self.denied_roles.contains(&list.role) {
@@ -193,7 +199,8 @@ impl Connection {
         self.calls.queue(call).await;
     }
 
-    /// Subscribes to as many of `roles` as the master allows, so that a denied role does not stop other roles.
+    /// Subscribes to as many of `roles` as the master allows, so that a denied role does not stop
+    /// other roles.
     async fn set_roles(&mut self, roles: Vec<String>, suppressed: &[String]) {
         self.denied_roles.clear();
         self.postponed = None;

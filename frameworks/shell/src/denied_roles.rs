@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use mezzo_sdk::CallError;
 
-/// Subscribes through `update` to as many of `roles` as the master allows, and returns the remaining roles. Stops at
-/// an error that says nothing about a role, such as a lost connection.
+/// Subscribes through `update` to as many of `roles` as the master allows, and returns the
+/// remaining roles. Stops at an error that says nothing about a role, such as a lost connection.
 pub(crate) async fn subscribe_to_allowed<F: Future<Output = Result<(), CallError>>>(
     roles: &[String],
     update: impl Fn(Vec<String>) -> F,

@@ -23,19 +23,22 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use crate::election::Role;
 use crate::{Api, DispatchError, Handle, Replica, peer};
 
-/// Maximum time for which a request waits for a leader. It covers a failover with the default `--lease-timeout`.
+/// Maximum time for which a request waits for a leader. It covers a failover with the default
+/// `--lease-timeout`.
 const ELECTION_WAIT: Duration = Duration::from_secs(8);
 
 /// Time in which the last responses of a former leader can still arrive.
 const HANDOVER_WAIT: Duration = Duration::from_secs(1);
 
-/// Maximum time for which a scrape waits for the leader's state. After that, it reports the previous gauges.
+/// Maximum time for which a scrape waits for the leader's state. After that, it reports the
+/// previous gauges.
 const SCRAPE_WAIT: Duration = Duration::from_secs(1);
 
 const JSON: &str = "application/json";
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// Name of the caller in the own requests of a copy of the scheduler. The name alone grants no permission.
+/// Name of the caller in the own requests of a copy of the scheduler. The name alone grants no
+/// permission.
 pub const STANDBY: &str = "(standby)";
 
 type Reply = Result<Response, DispatchError>;
@@ -100,7 +103,8 @@ impl<A: Api> Dispatcher<A> {
             }
             Destination::Remote(peer, client) => (peer, client),
         };
-        // A frozen leader closes no connection, so end the request or its stream when that leader is replaced.
+        // A frozen leader closes no connection, so end the request or its stream when that leader
+        // is replaced.
         let mut replaced = Box::pin(async move {
             let _ = roles.changed().await;
             sleep(HANDOVER_WAIT).await;
@@ -116,8 +120,8 @@ impl<A: Api> Dispatcher<A> {
         Ok(response.map(|body| Body::from_stream(body.into_data_stream().take_until(replaced))))
     }
 
-    /// Waits until this copy leads or has connected to the leader. The request was not sent yet, so it can wait for the
-    /// successor of an unreachable leader.
+    /// Waits until this copy leads or has connected to the leader. The request was not sent yet, so
+    /// it can wait for the successor of an unreachable leader.
     async fn find_leader(
         &self,
         roles: &mut watch::Receiver<Role<A::State>>,
@@ -143,7 +147,8 @@ impl<A: Api> Dispatcher<A> {
         Err(DispatchError::NoLeader)
     }
 
-    /// Answers a forwarded request, which a standby or a master has authenticated. Passes other requests to `next`.
+    /// Answers a forwarded request, which a standby or a master has authenticated. Passes other
+    /// requests to `next`.
     async fn answer_standby(self: Arc<Self>, mut request: Request, next: Next) -> Reply {
         if !request.headers().contains_key(SchedulerLeader::HEADER) {
             return Ok(next.run(request).await);

@@ -14,10 +14,12 @@ use tokio::time::{sleep, timeout};
 use crate::leader::Leader;
 use crate::{Framework, Handle, Replica, ShellError, read_only};
 
-/// Pause between attempts to reach the masters, and after a term, so that another copy can take the lease.
+/// Pause between attempts to reach the masters, and after a term, so that another copy can take the
+/// lease.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Bounds of the pause between connection attempts. The leader refuses standbys until it has loaded its state.
+/// Bounds of the pause between connection attempts. The leader refuses standbys until it has loaded
+/// its state.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
@@ -71,8 +73,8 @@ impl<F: Framework> Candidate<F> {
         Self { replica, role, framework, lease: None, has_served: false }
     }
 
-    /// Fails only before this copy has served, when an error most likely means wrong flags. Later errors are retried,
-    /// because an exit would also stop the app scheduler's router.
+    /// Fails only before this copy has served, when an error most likely means wrong flags. Later
+    /// errors are retried, because an exit would also stop the app scheduler's router.
     pub(crate) async fn run(&mut self) -> Result<Infallible, ShellError> {
         loop {
             let outcome = self.campaign_and_lead().await;
@@ -160,7 +162,8 @@ impl<F: Framework> Candidate<F> {
         }
     }
 
-    /// Keeps a connection to the leader at `address`. Requests are forwarded while that connection works.
+    /// Keeps a connection to the leader at `address`. Requests are forwarded while that connection
+    /// works.
     async fn follow(&mut self, namespace: &Namespace, address: &str) -> Infallible {
         let mut leader = None;
         let mut pause = PAUSE_MIN;

@@ -41,13 +41,14 @@ pub struct Flags {
     #[arg(help_heading = "Availability")]
     pub failover_timeout: Duration,
 
-    /// Start no tasks and advance no updates, to remove an app or service that keeps the scheduler from working.
-    /// Running tasks keep running, but are not replaced.
+    /// Start no tasks and advance no updates, to remove an app or service that keeps the scheduler
+    /// from working. Running tasks keep running, but are not replaced.
     #[arg(long, help_heading = "Availability")]
     pub no_launches: bool,
 
-    /// File with the principals and secrets of API callers, in the format of the master's --credentials.
-    /// Certificates signed by --tls-ca are accepted too. With either flag, all callers must authenticate.
+    /// File with the principals and secrets of API callers, in the format of the master's
+    /// --credentials. Certificates signed by --tls-ca are accepted too. With either flag, all
+    /// callers must authenticate.
     #[arg(long, value_name = "FILE", help_heading = "Security")]
     pub http_credentials: Option<PathBuf>,
 
@@ -55,8 +56,8 @@ pub struct Flags {
     #[arg(long, value_name = "FILE", help_heading = "Security")]
     pub jwt_keys: Option<PathBuf>,
 
-    /// Access control lists; use the same value as for the masters. Without them, every caller may do everything
-    /// that the scheduler may do.
+    /// Access control lists; use the same value as for the masters. Without them, every caller may
+    /// do everything that the scheduler may do.
     #[arg(long, value_name = "JSON", value_parser = acls_flag, help_heading = "Security")]
     pub acls: Option<AclsFlag>,
 

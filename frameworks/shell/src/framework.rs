@@ -20,14 +20,15 @@ pub trait Framework: Send {
     /// The state of one term, which request handlers share.
     type State: Send + Sync + 'static;
 
-    /// Builds the state from the stored entries. Also returns the framework's description, with its stored id.
-    /// An encrypted entry may be `unreadable`, and then has an empty value.
+    /// Builds the state from the stored entries. Also returns the framework's description, with its
+    /// stored id. An encrypted entry may be `unreadable`, and then has an empty value.
     ///
-    /// `is_from_backup` is true if the masters were restored from a backup since a leader last finished its first
-    /// round. The entries may then lack running tasks, and the first round must store that fact.
+    /// `is_from_backup` is true if the masters were restored from a backup since a leader last
+    /// finished its first round. The entries may then lack running tasks, and the first round must
+    /// store that fact.
     ///
-    /// With a `disk_shortage`, the term is read-only: its writes, launches and kills are discarded, so the core must
-    /// only follow its tasks.
+    /// With a `disk_shortage`, the term is read-only: its writes, launches and kills are discarded,
+    /// so the core must only follow its tasks.
     fn restore(
         &mut self,
         entries: Vec<Entry>,
@@ -38,7 +39,8 @@ pub trait Framework: Send {
     /// Passes an event of the master to the core.
     fn handle(state: &mut Self::State, event: Event);
 
-    /// Reports new settings of the cluster network, before the events of a round. A term starts with `None`: off.
+    /// Reports new settings of the cluster network, before the events of a round. A term starts
+    /// with `None`: off.
     fn set_cluster_network(_state: &mut Self::State, _settings: Option<NetworkSettings>) {}
 
     /// Fires the core's timers, and carries out its effects.
@@ -59,7 +61,8 @@ pub trait Framework: Send {
         false
     }
 
-    /// Does a standby's work until the connection to `leader` fails. Calls `synced` once requests may be forwarded.
+    /// Does a standby's work until the connection to `leader` fails. Calls `synced` once requests
+    /// may be forwarded.
     fn follow(
         &mut self,
         leader: &SchedulerLeader,
@@ -71,7 +74,8 @@ pub trait Framework: Send {
 pub trait Api: Send + Sync + 'static {
     type State: Send + Sync + 'static;
 
-    /// Answers a request on the leader. `ip` is the client's address, unless a master has relayed the request.
+    /// Answers a request on the leader. `ip` is the client's address, unless a master has relayed
+    /// the request.
     fn answer(
         &self,
         leader: &Handle<Self::State>,

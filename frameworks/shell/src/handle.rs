@@ -69,15 +69,16 @@ impl<S: Send + Sync + 'static> Handle<S> {
         }
     }
 
-    /// Like [`write`](Self::write), for a change that needs no record, such as a new subscriber. Also works while the
-    /// masters' disks are full.
+    /// Like [`write`](Self::write), for a change that needs no record, such as a new subscriber.
+    /// Also works while the masters' disks are full.
     pub async fn in_round<T: Send + 'static>(
         &self,
         change: impl FnOnce(&mut S) -> T + Send + 'static,
     ) -> Result<T, DispatchError> {
         let (sender, reply) = oneshot::channel();
         let job: Job<S> = Box::new(move |state| {
-            // Skip a request that has timed out, so that it does not take effect long after its error.
+            // Skip a request that has timed out, so that it does not take effect long after its
+            // error.
             if sender.is_closed() {
                 return None;
             }

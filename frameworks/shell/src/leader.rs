@@ -1,7 +1,8 @@
 //! The leader's loop around the core.
 //!
-//! A round passes a batch of inputs and requests to the core, and stores the resulting changes. The state stays locked
-//! until then, and responses and calls to the master are held back, so an unstored change is never visible.
+//! A round passes a batch of inputs and requests to the core, and stores the resulting changes. The
+//! state stays locked until then, and responses and calls to the master are held back, so an
+//! unstored change is never visible.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,13 +18,15 @@ use tokio::time::{Instant, sleep_until, timeout};
 use crate::handle::{Job, Shared};
 use crate::{Connection, Framework, Handle, Names, Replica, ShellError};
 
-/// Maximum number of the master's events in one round. A large round shares a write, but delays its first input.
+/// Maximum number of the master's events in one round. A large round shares a write, but delays its
+/// first input.
 const EVENTS_PER_ROUND: usize = 1024;
 
 /// Capacity of the queue of requests, and their maximum number in one round.
 const JOBS_PER_ROUND: usize = 64;
 
-/// Maximum time for which a read-only term waits to publish names. A full disk accepts only a limited amount.
+/// Maximum time for which a read-only term waits to publish names. A full disk accepts only a
+/// limited amount.
 const READ_ONLY_NAMES_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The means to carry out a core's effects. Calls and names are sent at the end of the round.
@@ -123,7 +126,8 @@ impl<'a, F: Framework> Leader<'a, F> {
         };
         let subscribed = leader.term.connection.events.next().await?;
         leader.round(Some(subscribed), None).await?;
-        // Written last, because its old version is the only sign of a restore until the core has stored the fact.
+        // Written last, because its old version is the only sign of a restore until the core has
+        // stored the fact.
         if !(is_read_only && is_from_backup) {
             leader.term.lease.write(peer_entry).await?;
         }

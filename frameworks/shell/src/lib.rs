@@ -1,8 +1,8 @@
 //! The I/O that the app scheduler and the service scheduler share.
 //!
-//! Any number of copies of a scheduler may run, and no copy has local state. The copy that holds the masters' lease
-//! runs the core. The other copies are standbys, and forward requests to the leader. A scheduler implements
-//! [`Framework`] and [`Api`], and passes both to [`Server::run`].
+//! Any number of copies of a scheduler may run, and no copy has local state. The copy that holds
+//! the masters' lease runs the core. The other copies are standbys, and forward requests to the
+//! leader. A scheduler implements [`Framework`] and [`Api`], and passes both to [`Server::run`].
 //!
 //! | Module | Contents |
 //! |---|---|

@@ -19,7 +19,8 @@ pub struct Names {
 }
 
 impl Names {
-    /// Marks all published names for removal. The first round then updates the names that still exist.
+    /// Marks all published names for removal. The first round then updates the names that still
+    /// exist.
     pub(crate) async fn load(
         replica: &Replica,
         lease: &Lease,
@@ -39,7 +40,8 @@ impl Names {
         self.outbox.set(label, records);
     }
 
-    /// Like [`set`](Self::set), for a change on which no call depends. It waits briefly for the name's next change.
+    /// Like [`set`](Self::set), for a change on which no call depends. It waits briefly for the
+    /// name's next change.
     pub fn set_later(&mut self, name: &str, records: Option<Name>) {
         let (label, records) = change_of(name, records);
         self.outbox.set_later(label, records, Instant::now());
@@ -55,7 +57,8 @@ impl Names {
         self.outbox.deadline()
     }
 
-    /// Sends the changes that are due. A change is sent again later if it fails, or if this future is dropped.
+    /// Sends the changes that are due. A change is sent again later if it fails, or if this future
+    /// is dropped.
     pub(crate) async fn flush(&mut self, lease: &Lease) {
         let changes = self.outbox.start_due(Instant::now());
         let mut batches = vec![changes.as_slice()];

@@ -5,8 +5,9 @@ use mezzo_sdk::v1::master::{Claim, OfferHolder};
 /// Maximum number of listed frameworks, which keeps the sentence readable.
 const LISTED_MAX: usize = 3;
 
-/// Describes the holders of a claim's offers, or returns `None` if no framework holds such an offer. The masters answer
-/// with the scheduler's permissions, so `may_name` must say whether the scheduler's caller may view all frameworks.
+/// Describes the holders of a claim's offers, or returns `None` if no framework holds such an
+/// offer. The masters answer with the scheduler's permissions, so `may_name` must say whether the
+/// scheduler's caller may view all frameworks.
 pub fn describe_offer_holders(claim: &Claim, may_name: bool) -> Option<String> {
     let listed = claim.offer_holders.iter().take(LISTED_MAX);
     let mut phrases = Vec::from_iter(listed.map(|holder| describe(holder, may_name)));

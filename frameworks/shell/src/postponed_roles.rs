@@ -1,6 +1,8 @@
-//! An update of the roles that the master has refused for now, for example because its disk is full.
+//! An update of the roles that the master has refused for now, for example because its disk is
+//! full.
 //!
-//! The core sends each update only once, and the master ignores calls for the roles that the framework lacks.
+//! The core sends each update only once, and the master ignores calls for the roles that the
+//! framework lacks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +23,8 @@ impl PostponedRoles {
         Self { roles, suppressed: suppressed.iter().cloned().collect(), demands: BTreeMap::new() }
     }
 
-    /// Records a call that follows the update. The cores always name the roles of REVIVE and SUPPRESS.
+    /// Records a call that follows the update. The cores always name the roles of REVIVE and
+    /// SUPPRESS.
     pub(crate) fn observe(&mut self, call: &Call) {
         if let Some(revive) = &call.revive {
             self.suppressed.retain(|role| !revive.roles.contains(role));

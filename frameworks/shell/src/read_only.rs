@@ -1,9 +1,10 @@
 //! Terms during which the leading master's disk is full.
 //!
-//! A core whose changes cannot be stored is ahead of its records, and must not be shown. So the term ends, as in a
-//! crash, and a *read-only* term starts from the stored state. That term refuses changes and launches nothing, but
-//! follows the tasks, so that reads, routes and names stay current. Its writes are discarded. When the disk has space
-//! again, the read-only term ends too, and reconciliation tells the next term what has happened.
+//! A core whose changes cannot be stored is ahead of its records, and must not be shown. So the
+//! term ends, as in a crash, and a *read-only* term starts from the stored state. That term refuses
+//! changes and launches nothing, but follows the tasks, so that reads, routes and names stay
+//! current. Its writes are discarded. When the disk has space again, the read-only term ends too,
+//! and reconciliation tells the next term what has happened.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -14,7 +15,8 @@ use mezzo_sdk::v1::scheduler::Call;
 use mezzo_types::is_terminal;
 use tokio::time::Instant;
 
-/// Time for which a normal term outlasts a full disk. A leading master that has a successor hands over sooner.
+/// Time for which a normal term outlasts a full disk. A leading master that has a successor hands
+/// over sooner.
 const GRACE: Duration = Duration::from_millis(3500);
 
 /// Completes when a normal term must give way to a read-only term, or the reverse.
@@ -53,9 +55,9 @@ impl CallFilter {
         }
     }
 
-    /// Returns whether a read-only term may send `call`. An update of a live task is acknowledged, because the agent
-    /// would hold back the task's later updates, and reconciliation repeats the content. A task's end stays
-    /// unacknowledged for the next term.
+    /// Returns whether a read-only term may send `call`. An update of a live task is acknowledged,
+    /// because the agent would hold back the task's later updates, and reconciliation repeats the
+    /// content. A task's end stays unacknowledged for the next term.
     pub(crate) fn allows(&self, call: &Call) -> bool {
         match &call.acknowledge {
             Some(acknowledge) => self.live_updates.contains(&acknowledge.uuid[..]),

@@ -105,7 +105,8 @@ impl Server {
             Verifiers::read(flags.http_credentials.as_deref(), flags.jwt_keys.as_deref())?;
         let upkeep = Upkeep::start(&flags.identity, &identity)?;
         let listener = listen(flags.ip, &mut port, choice, "--port").await?;
-        // A forwarded request needs two descriptors. The other half of the descriptors is left to a router.
+        // A forwarded request needs two descriptors. The other half of the descriptors is left to a
+        // router.
         let connections = connection_limit_for(raise_open_files(), Share::Half) / 2;
         let replica = Replica {
             principal: if flags.identity.token.is_some() { None } else { identity.principal(true) },
@@ -126,11 +127,12 @@ impl Server {
         &self.replica
     }
 
-    /// Serves until `shutdown` resolves, and then hands the leadership over. Tasks keep running. Calls `ready` when this
-    /// copy first leads or follows a leader.
+    /// Serves until `shutdown` resolves, and then hands the leadership over. Tasks keep running.
+    /// Calls `ready` when this copy first leads or follows a leader.
     ///
     /// # Errors
-    /// The masters refuse the scheduler, or its stored state is unreadable. Outages of the masters are not errors.
+    /// The masters refuse the scheduler, or its stored state is unreadable. Outages of the masters
+    /// are not errors.
     pub async fn run<F: Framework>(
         self,
         framework: F,

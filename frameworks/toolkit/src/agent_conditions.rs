@@ -15,7 +15,8 @@ pub struct Condition {
     pub suspicion: Option<Suspicion>,
     /// True if the machine is about to power off or reboot, and waits for its tasks to stop.
     pub shutting_down: bool,
-    /// Faults of the machine. The master keeps offering the agent, so use [`AgentConditions::check`] before a launch.
+    /// Faults of the machine. The master keeps offering the agent, so use
+    /// [`AgentConditions::check`] before a launch.
     pub problems: AgentProblems,
 }
 
@@ -28,7 +29,8 @@ pub struct Suspicion {
     pub spares_allowed: bool,
 }
 
-/// The agents that are not in the normal condition, for a framework that receives `AGENT_CONDITIONS` events.
+/// The agents that are not in the normal condition, for a framework that receives
+/// `AGENT_CONDITIONS` events.
 #[derive(Debug, Default)]
 pub struct AgentConditions {
     abnormal: BTreeMap<AgentId, Condition>,
@@ -54,12 +56,14 @@ impl AgentConditions {
         })
     }
 
-    /// Returns whether problems differ from `former`, a result of [`apply`](Self::apply). Declined offers may then fit.
+    /// Returns whether problems differ from `former`, a result of [`apply`](Self::apply). Declined
+    /// offers may then fit.
     pub fn have_problems_changed(&self, former: &BTreeMap<AgentId, Condition>) -> bool {
         former.iter().any(|(agent, former)| former.problems != self.get(agent).problems)
     }
 
-    /// Applies an event. Returns the agents whose condition has changed, each with its former condition.
+    /// Applies an event. Returns the agents whose condition has changed, each with its former
+    /// condition.
     pub fn apply(&mut self, event: &event::AgentConditions) -> BTreeMap<AgentId, Condition> {
         let mut former = BTreeMap::new();
         if event.reset() {

@@ -15,12 +15,15 @@ use crate::{Constraint, Operator};
 
 /// The master's limit on the excluded agents of one demand.
 const EXCLUDED_MAX: usize = 1024;
-/// Number of offer constraints in one demand. The 32 demands of a call then stay below the master's limit of 1,000.
+/// Number of offer constraints in one demand. The 32 demands of a call then stay below the master's
+/// limit of 1,000.
 const CONDITIONS_MAX: usize = 31;
-/// Number of host names above which agent ids replace the names. Names are more exact, because agents can share a host.
+/// Number of host names above which agent ids replace the names. Names are more exact, because
+/// agents can share a host.
 const HOSTNAMES_MAX: usize = 16;
 
-/// The agents that a demand allows. A rule that cannot be translated is omitted, so the filter may allow too many agents.
+/// The agents that a demand allows. A rule that cannot be translated is omitted, so the filter may
+/// allow too many agents.
 #[derive(Clone, Debug)]
 pub(crate) struct AgentFilter {
     required: Option<AgentId>,
@@ -63,7 +66,8 @@ impl AgentFilter {
         }
     }
 
-    /// Adds a constraint. `counts` and `by_agent` hold the numbers of placed instances, by value and by agent.
+    /// Adds a constraint. `counts` and `by_agent` hold the numbers of placed instances, by value
+    /// and by agent.
     pub fn add(
         &mut self,
         constraint: &Constraint,
@@ -210,8 +214,8 @@ fn condition(selector: &Selector, predicate: &Predicate) -> AttributeConstraint 
     }
 }
 
-/// Returns whether a predicate seems to be meant for a number or a range. As in Mesos, such an attribute satisfies
-/// every comparison of text.
+/// Returns whether a predicate seems to be meant for a number or a range. As in Mesos, such an
+/// attribute satisfies every comparison of text.
 fn compares_numbers(predicate: &Predicate) -> bool {
     let text = match predicate {
         Predicate::Exists(_) | Predicate::NotExists(_) => return false,

@@ -7,8 +7,8 @@ use mezzo_proto::v1;
 use mezzo_types::{AgentId, Attributes};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// An agent as its offers describe it. Store the profile with each instance: after a failover, constraints must count
-/// the instances on agents that make no offer.
+/// An agent as its offers describe it. Store the profile with each instance: after a failover,
+/// constraints must count the instances on agents that make no offer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentProfile {
     #[serde(serialize_with = "serialize_id", deserialize_with = "deserialize_id")]
@@ -30,7 +30,8 @@ impl AgentProfile {
         Self::new(id, offer.hostname.clone(), ip, offer.domain.as_ref(), &offer.attributes)
     }
 
-    /// Describes an agent of the master's answer to GET_AGENTS. Its address is known only if it is also its host name.
+    /// Describes an agent of the master's answer to GET_AGENTS. Its address is known only if it is
+    /// also its host name.
     pub fn of_info(info: v1::AgentInfo) -> Option<Self> {
         let id = AgentId::from(info.id.as_ref()?);
         let ip = info.hostname.parse().ok();
@@ -59,7 +60,8 @@ impl AgentProfile {
         }
     }
 
-    /// Returns the value of `hostname`, `@hostname`, `@region`, `@zone`, `@agent` (the id) or an attribute.
+    /// Returns the value of `hostname`, `@hostname`, `@region`, `@zone`, `@agent` (the id) or an
+    /// attribute.
     pub fn field(&self, name: &str) -> Option<&str> {
         match name {
             "hostname" | "@hostname" => Some(&self.hostname),

@@ -28,8 +28,8 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// Records a failure, and starts the next delay. The sequence starts over if the previous delay ended more than
-    /// `policy.max` ago.
+    /// Records a failure, and starts the next delay. The sequence starts over if the previous delay
+    /// ended more than `policy.max` ago.
     pub fn fail(&mut self, now: Now, policy: &BackoffPolicy) {
         let is_recent = now.since(self.deadline_ns) <= policy.max;
         let delay = policy.delay_after(if is_recent { self.delay } else { None });

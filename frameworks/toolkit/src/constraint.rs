@@ -8,7 +8,8 @@ use mezzo_types::Scalar;
 
 use crate::pattern::{Pattern, PatternError};
 
-/// A rule about one [field](crate::AgentProfile::field) of agents. Its text form is `FIELD:OPERATOR[:VALUE]`.
+/// A rule about one [field](crate::AgentProfile::field) of agents. Its text form is
+/// `FIELD:OPERATOR[:VALUE]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Constraint {
     field: String,
@@ -22,8 +23,8 @@ pub enum Operator {
     Unique,
     /// All instances have the given value, or else the value of the first instance.
     Cluster(Option<String>),
-    /// Equal shares for the given number of values. Without a number, an instance goes to an unused value or to the
-    /// least used value.
+    /// Equal shares for the given number of values. Without a number, an instance goes to an unused
+    /// value or to the least used value.
     GroupBy(Option<u32>),
     /// The value matches the pattern.
     Like(Pattern),
@@ -55,8 +56,8 @@ pub enum ConstraintError {
 }
 
 impl Constraint {
-    /// Parses the elements of a Marathon constraint, such as `["rack", "GROUP_BY", "3"]`. An empty value counts as
-    /// missing.
+    /// Parses the elements of a Marathon constraint, such as `["rack", "GROUP_BY", "3"]`. An empty
+    /// value counts as missing.
     pub fn new(field: &str, operator: &str, value: Option<&str>) -> Result<Self, ConstraintError> {
         if field.is_empty() {
             return Err(ConstraintError::Incomplete);
@@ -87,8 +88,8 @@ impl Constraint {
         &self.operator
     }
 
-    /// Returns whether one more instance may have `value`. `counts` holds the number of placed instances by value, and
-    /// `target` is the final number of instances.
+    /// Returns whether one more instance may have `value`. `counts` holds the number of placed
+    /// instances by value, and `target` is the final number of instances.
     pub(crate) fn allows(
         &self,
         value: Option<&str>,

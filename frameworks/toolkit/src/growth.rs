@@ -1,7 +1,8 @@
 //! The additional resources that an instance with a reservation needs for a larger size.
 //!
-//! A scheduler reserves them with [`OfferPool::reserve_more`](crate::OfferPool::reserve_more) while the old task still
-//! runs, stops the task, and launches the new task with [`OfferPool::take_grown`](crate::OfferPool::take_grown).
+//! A scheduler reserves them with [`OfferPool::reserve_more`](crate::OfferPool::reserve_more) while
+//! the old task still runs, stops the task, and launches the new task with
+//! [`OfferPool::take_grown`](crate::OfferPool::take_grown).
 
 use std::collections::BTreeSet;
 
@@ -12,8 +13,8 @@ use crate::owner::owner_of;
 use crate::selection::amount;
 use crate::{Constraint, Demand, DiskType, PortDemand, VolumeDemand};
 
-/// An existing volume of an [`Owner`](crate::Owner). Store it with the instance, because no offer contains the volume
-/// while a task uses it.
+/// An existing volume of an [`Owner`](crate::Owner). Store it with the instance, because no offer
+/// contains the volume while a task uses it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct OwnedVolume {
     /// The `container_path` of the volume's demand.
@@ -24,7 +25,8 @@ pub struct OwnedVolume {
 }
 
 impl OwnedVolume {
-    /// Returns the owner's instance id and the volume, if `resource` is a volume of an instance of `framework`.
+    /// Returns the owner's instance id and the volume, if `resource` is a volume of an instance of
+    /// `framework`.
     pub fn of<'a>(resource: &'a Resource, framework: &FrameworkId) -> Option<(&'a str, Self)> {
         let (_, instance) = owner_of(resource).filter(|(id, _)| framework == id)?;
         let name = resource.persistence_id()?.strip_prefix(instance)?.strip_prefix('#')?;
@@ -41,8 +43,9 @@ impl OwnedVolume {
 }
 
 impl Demand {
-    /// Returns the part of this demand that a running task does not hold. The task was launched for the demand `held`,
-    /// and has `ports` and `volumes`. The volumes of the result have the size of their growth.
+    /// Returns the part of this demand that a running task does not hold. The task was launched for
+    /// the demand `held`, and has `ports` and `volumes`. The volumes of the result have the size of
+    /// their growth.
     pub fn beyond(&self, held: &Demand, ports: &[u16], volumes: &[OwnedVolume]) -> Demand {
         let mut custom = self.custom.clone();
         for (name, needed) in &mut custom {
@@ -77,7 +80,8 @@ impl Demand {
 }
 
 impl VolumeDemand {
-    /// Returns the space that `volume` lacks, on the same disk. A volume on a [`DiskType::Mount`] disk cannot grow.
+    /// Returns the space that `volume` lacks, on the same disk. A volume on a [`DiskType::Mount`]
+    /// disk cannot grow.
     pub(crate) fn growth(&self, volume: &OwnedVolume) -> Option<VolumeDemand> {
         let size_mb = self.size_mb.saturating_sub(Scalar::from_f64(volume.size_mb).ok()?);
         if size_mb.is_zero() || self.disk == DiskType::Mount {

@@ -1,4 +1,5 @@
-//! Building blocks for schedulers. They do no I/O and read no clock, so that a scheduler can be simulated.
+//! Building blocks for schedulers. They do no I/O and read no clock, so that a scheduler can be
+//! simulated.
 //!
 //! | Purpose | Types |
 //! |---|---|
@@ -16,9 +17,9 @@
 //! | Follow a schedule | [`next_cron_time`] |
 //! | Refuse work that the master would refuse, or that would crowd out other tenants | [`master_limits`], [`Shares`] |
 //!
-//! A scheduler wraps each offer in an [`OfferPool`], lets a [`Placement`] distribute the waiting instances over the
-//! pools, and answers each offer with [`OfferPool::into_operations`]. `mezzo run` is a short example
-//! (`cli/src/task/run/batch.rs`).
+//! A scheduler wraps each offer in an [`OfferPool`], lets a [`Placement`] distribute the waiting
+//! instances over the pools, and answers each offer with [`OfferPool::into_operations`].
+//! `mezzo run` is a short example (`cli/src/task/run/batch.rs`).
 
 mod agent_conditions;
 mod agent_filter;

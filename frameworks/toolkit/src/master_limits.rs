@@ -1,5 +1,5 @@
-//! The master's limits, for a scheduler that checks work before it accepts that work. `docs/reference/limits.md` lists
-//! them.
+//! The master's limits, for a scheduler that checks work before it accepts that work.
+//! `docs/reference/limits.md` lists them.
 
 use mezzo_proto::v1;
 use mezzo_types::user_of;
@@ -7,12 +7,13 @@ use prost::Message;
 
 /// Maximum number of a framework's roles.
 pub const ROLES_MAX: usize = 1000;
-/// Maximum size of a framework's roles, as [`role_bytes`] counts them. The other fields of the FrameworkInfo get the rest
-/// of its 64 KiB.
+/// Maximum size of a framework's roles, as [`role_bytes`] counts them. The other fields of the
+/// FrameworkInfo get the rest of its 64 KiB.
 pub const ROLE_LIST_BYTES_MAX: usize = 56 << 10;
 /// Maximum size of a value in the masters' store.
 pub const VALUE_BYTES_MAX: usize = 4 << 20;
-/// Maximum size of a task. Applied to a whole task group, it lets several groups fit into one ACCEPT.
+/// Maximum size of a task. Applied to a whole task group, it lets several groups fit into one
+/// ACCEPT.
 pub const LAUNCH_BYTES_MAX: usize = 4 << 20;
 
 /// The master's 256 KiB, less room for the resources, which depend on the offer.

@@ -4,8 +4,8 @@ use std::fmt;
 
 use mezzo_types::{ProblemKind, ResourceName, Scalar};
 
-/// One reason why an instance does not fit an offer. Displays as a phrase, such as `not enough cpus (needs 4, offered
-/// 1.5)`.
+/// One reason why an instance does not fit an offer. Displays as a phrase, such as
+/// `not enough cpus (needs 4, offered 1.5)`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Mismatch {
     /// The offer was made to another role.
@@ -110,7 +110,8 @@ impl Mismatch {
         }
     }
 
-    /// Returns the amounts of a shortage, or the message of a problem. `verb` precedes the offered amount.
+    /// Returns the amounts of a shortage, or the message of a problem. `verb` precedes the offered
+    /// amount.
     pub(crate) fn detail(&self, verb: &str) -> Option<String> {
         if let Self::Problem { message, .. } = self {
             return Some(message.clone());

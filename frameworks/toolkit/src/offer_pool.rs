@@ -17,8 +17,8 @@ use crate::{
     AgentProfile, Allocation, Demand, Mismatch, OwnedVolume, Owner, PortDemand, VolumeDemand,
 };
 
-/// The unused resources of one offer, and the operations that use the rest. A method that returns mismatches changes
-/// nothing. The framework must have the capability `RESERVATION_REFINEMENT`.
+/// The unused resources of one offer, and the operations that use the rest. A method that returns
+/// mismatches changes nothing. The framework must have the capability `RESERVATION_REFINEMENT`.
 #[derive(Clone, Debug)]
 pub struct OfferPool {
     id: OfferId,
@@ -58,7 +58,8 @@ impl OfferPool {
         &self.agent
     }
 
-    /// Returns a mismatch unless the offer's role may use this driver of external volumes on the agent.
+    /// Returns a mismatch unless the offer's role may use this driver of external volumes on the
+    /// agent.
     pub fn check_volume_driver(&self, driver: &str) -> Option<Mismatch> {
         let is_offered = self.volume_drivers.iter().any(|offered| offered == driver);
         (!is_offered).then(|| Mismatch::VolumeDriver(driver.to_owned()))
@@ -82,7 +83,8 @@ impl OfferPool {
         (now.advanced(lead).unix_ns >= start && now.unix_ns < end).then_some(Mismatch::Maintenance)
     }
 
-    /// Takes the scalars and ports of `demand`, and ignores its volumes. Never uses resources that have an [`Owner`].
+    /// Takes the scalars and ports of `demand`, and ignores its volumes. Never uses resources that
+    /// have an [`Owner`].
     pub fn take(&mut self, demand: &Demand) -> Result<Allocation, Vec<Mismatch>> {
         self.check_role(demand)?;
         let usable = self.remaining.iter().filter(|resource| is_free_for(demand, resource));
@@ -94,8 +96,9 @@ impl OfferPool {
         Ok(allocation)
     }
 
-    /// Takes all of `demand`, reserves it for `owner`, and creates the volumes. The task can be launched from the same
-    /// pool. Uses what the offer already holds for the owner, so that a partly applied attempt can be repeated.
+    /// Takes all of `demand`, reserves it for `owner`, and creates the volumes. The task can be
+    /// launched from the same pool. Uses what the offer already holds for the owner, so that a
+    /// partly applied attempt can be repeated.
     pub fn reserve(&mut self, demand: &Demand, owner: &Owner) -> Result<Allocation, Vec<Mismatch>> {
         let mut missing = demand.clone();
         missing.volumes.retain(|volume| self.volume(volume, owner).is_none());
@@ -107,16 +110,18 @@ impl OfferPool {
         self.take_reserved(demand, owner)
     }
 
-    /// Adds `extra`, the result of [`Demand::beyond`], to the reservation of an owner whose task still runs. Returns
-    /// true if the offer already holds all of it for the owner. Otherwise a later offer confirms the reservation.
+    /// Adds `extra`, the result of [`Demand::beyond`], to the reservation of an owner whose task
+    /// still runs. Returns true if the offer already holds all of it for the owner. Otherwise a
+    /// later offer confirms the reservation.
     pub fn reserve_more(&mut self, extra: &Demand, owner: &Owner) -> Result<bool, Vec<Mismatch>> {
         let earlier_operations = self.operations.len();
         self.reserve_space(extra, owner)?;
         Ok(self.operations.len() == earlier_operations)
     }
 
-    /// Like [`take_reserved`](Self::take_reserved), but first enlarges the reservation and the volumes to `demand`.
-    /// Returns `None` if a volume grows, because only a later offer can use that volume. Never shrinks a volume.
+    /// Like [`take_reserved`](Self::take_reserved), but first enlarges the reservation and the
+    /// volumes to `demand`. Returns `None` if a volume grows, because only a later offer can use
+    /// that volume. Never shrinks a volume.
     pub fn take_grown(
         &mut self,
         demand: &Demand,
@@ -146,8 +151,8 @@ impl OfferPool {
         Ok(None)
     }
 
-    /// Takes the reservation and the volumes of `owner`, and free resources if the reservation is too small. Never
-    /// creates a volume, so an instance cannot start without its data.
+    /// Takes the reservation and the volumes of `owner`, and free resources if the reservation is
+    /// too small. Never creates a volume, so an instance cannot start without its data.
     pub fn take_reserved(
         &mut self,
         demand: &Demand,
@@ -215,7 +220,8 @@ impl OfferPool {
         self.operations
     }
 
-    /// Reserves the part of `demand` that `owner` lacks. Returns the reserved disk space for each volume of `demand`.
+    /// Reserves the part of `demand` that `owner` lacks. Returns the reserved disk space for each
+    /// volume of `demand`.
     fn reserve_space(
         &mut self,
         demand: &Demand,
@@ -266,7 +272,8 @@ impl OfferPool {
         Some(owner.volume(existing.clone(), volume, mode))
     }
 
-    /// Queues an operation unless it is empty, and converts the remaining resources as the master will.
+    /// Queues an operation unless it is empty, and converts the remaining resources as the master
+    /// will.
     fn apply(&mut self, operation: &ResourceOperation) {
         let consumed = operation.consumed();
         if !consumed.is_empty() {

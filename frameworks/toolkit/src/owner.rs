@@ -10,8 +10,8 @@ use crate::VolumeDemand;
 const FRAMEWORK_LABEL: &str = "mezzo_framework_id";
 const INSTANCE_LABEL: &str = "mezzo_instance_id";
 
-/// The instance that a reservation and its volumes belong to. Reservations are offered to all frameworks of a role, so
-/// the owner is recorded in the reservation's labels.
+/// The instance that a reservation and its volumes belong to. Reservations are offered to all
+/// frameworks of a role, so the owner is recorded in the reservation's labels.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Owner {
     pub framework: FrameworkId,

@@ -5,14 +5,16 @@ use std::sync::Arc;
 use regex_automata::nfa::thompson::{self, pikevm::PikeVM};
 use regex_automata::util::syntax;
 
-/// Maximum length of an expression; enough for a list of 100 host names. The parser has no memory limit of its own.
+/// Maximum length of an expression; enough for a list of 100 host names. The parser has no memory
+/// limit of its own.
 const TEXT_BYTES_MAX: usize = 4 << 10;
 
 /// Maximum size of a compiled expression. The time of a match is proportional to this size.
 const COMPILED_BYTES_MAX: usize = 256 << 10;
 
-/// A regular expression that must match the whole text. Classes such as `\w` contain only ASCII characters, as in
-/// Java. Look-around and backreferences are rejected, so a match takes linear time.
+/// A regular expression that must match the whole text. Classes such as `\w` contain only ASCII
+/// characters, as in Java. Look-around and backreferences are rejected, so a match takes linear
+/// time.
 #[derive(Clone, Debug)]
 pub struct Pattern {
     text: String,
@@ -75,7 +77,8 @@ impl PartialEq for Pattern {
 
 impl Eq for Pattern {}
 
-/// Looks for flags such as `?iu)`. The opening parenthesis is not required: with the flag `x`, a comment may follow it.
+/// Looks for flags such as `?iu)`. The opening parenthesis is not required: with the flag `x`, a
+/// comment may follow it.
 fn may_enable_unicode(text: &str) -> bool {
     text.split('?').skip(1).any(|rest| {
         let flags = rest.split_once([':', ')']).map_or("", |(flags, _)| flags);

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 /// The progress of an instance's task.
 ///
-/// To survive a failover, store `Launched { answered: false }` before sending the launch. Reconciliation then either
-/// finds the task or reports [`Transition::NeverRan`].
+/// To survive a failover, store `Launched { answered: false }` before sending the launch.
+/// Reconciliation then either finds the task or reports [`Transition::NeverRan`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Phase {
     /// The task waits for an offer.
@@ -39,7 +39,8 @@ pub enum Transition {
 }
 
 impl Phase {
-    /// Returns whether the task was launched and has not ended. Such tasks must be reconciled after each subscription.
+    /// Returns whether the task was launched and has not ended. Such tasks must be reconciled after
+    /// each subscription.
     pub fn is_active(self) -> bool {
         !matches!(self, Phase::Waiting | Phase::Ended)
     }

@@ -12,7 +12,8 @@ use crate::{AgentProfile, Allocation, Constraint, Demand, Mismatch, OfferPool, O
 /// Number of characters of a constraint in a [`Mismatch`], which schedulers keep for many agents.
 const QUOTED_LENGTH_MAX: usize = 128;
 
-/// The constraints of a set of instances, and the counts that are needed to check them without visiting each instance.
+/// The constraints of a set of instances, and the counts that are needed to check them without
+/// visiting each instance.
 #[derive(Clone, Debug, Default)]
 pub struct Placement {
     /// Each constraint, with the number of instances by the value of its field.
@@ -21,8 +22,8 @@ pub struct Placement {
     total: u32,
 }
 
-/// The number of instances near an agent. To keep instances spread, launch where the crowding is lowest, and stop
-/// where it is highest.
+/// The number of instances near an agent. To keep instances spread, launch where the crowding is
+/// lowest, and stop where it is highest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Crowding {
     /// Instances that share the value of a `GROUP_BY` field with the agent.
@@ -71,8 +72,8 @@ impl Placement {
         self.by_agent.keys()
     }
 
-    /// Returns the constraints that one more instance on `agent` would violate. `target` is the final number of
-    /// instances, which `GROUP_BY` divides into shares.
+    /// Returns the constraints that one more instance on `agent` would violate. `target` is the
+    /// final number of instances, which `GROUP_BY` divides into shares.
     pub fn check(&self, agent: &AgentProfile, target: u32) -> Vec<Mismatch> {
         let target = self.widened(target);
         let mut violations = Vec::new();
@@ -112,9 +113,9 @@ impl Placement {
         Crowding { in_groups, on_agent: self.instances_on(&agent.id) }
     }
 
-    /// Places one instance for each item that is taken from the iterator, each on the least crowded offer that fits.
-    /// Yields the index of the pool and the resources taken from it. Calls `rejected` once for each offer that was
-    /// tried and did not fit.
+    /// Places one instance for each item that is taken from the iterator, each on the least crowded
+    /// offer that fits. Yields the index of the pool and the resources taken from it. Calls
+    /// `rejected` once for each offer that was tried and did not fit.
     pub fn spread(
         &mut self,
         pools: &mut [OfferPool],
@@ -128,7 +129,8 @@ impl Placement {
             loop {
                 let Reverse((queued, index)) = queue.pop()?;
                 let pool = &mut pools[index];
-                // Crowding only grows here, so it is enough to update an entry when it reaches the front.
+                // Crowding only grows here, so it is enough to update an entry when it reaches the
+                // front.
                 let current = self.crowding(pool.agent());
                 if current > queued {
                     queue.push(Reverse((current, index)));

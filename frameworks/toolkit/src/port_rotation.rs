@@ -6,24 +6,26 @@ use mezzo_types::{AgentId, Now, Ranges};
 
 use crate::OfferPool;
 
-/// Start of the port range that agents offer by default. Lower ports are used last, because tasks ask for them by
-/// number, and other programs on the host may listen on them.
+/// Start of the port range that agents offer by default. Lower ports are used last, because tasks
+/// ask for them by number, and other programs on the host may listen on them.
 const FIRST_DYNAMIC_PORT: u64 = 31000;
 /// Lowest port to which the rotation descends. The ports below are those of well-known services.
 const FIRST_UNPRIVILEGED_PORT: u64 = 1024;
-/// Maximum number of agents whose position is remembered: twice the size of the largest tested cluster.
+/// Maximum number of agents whose position is remembered: twice the size of the largest tested
+/// cluster.
 const AGENTS_MAX: usize = 100_000;
 
-/// Makes [`OfferPool::take`] go through each agent's ports in turn, so that a freed port stays unused for long. A
-/// proxy with an outdated address then gets a refused connection instead of reaching another task.
+/// Makes [`OfferPool::take`] go through each agent's ports in turn, so that a freed port stays
+/// unused for long. A proxy with an outdated address then gets a refused connection instead of
+/// reaching another task.
 #[derive(Debug, Default)]
 pub struct PortRotation {
     last_ports: BTreeMap<AgentId, u16>,
 }
 
 impl PortRotation {
-    /// Lets `pool` continue after the agent's last port. For an unknown agent, the time selects the position, so that a
-    /// restarted scheduler does not repeat the ports of its predecessor.
+    /// Lets `pool` continue after the agent's last port. For an unknown agent, the time selects the
+    /// position, so that a restarted scheduler does not repeat the ports of its predecessor.
     pub fn resume(&self, pool: &mut OfferPool, now: Now) {
         let known = self.last_ports.get(&pool.agent().id).copied();
         pool.last_port = known.or_else(|| {
@@ -46,7 +48,8 @@ impl PortRotation {
     }
 }
 
-/// Returns the free port that follows `last`: upward among the dynamic ports, or else downward below them.
+/// Returns the free port that follows `last`: upward among the dynamic ports, or else downward
+/// below them.
 pub(crate) fn next_port(free: &Ranges, last: Option<u16>) -> Option<u16> {
     let last = last.map_or(0, u64::from);
     let port = lowest_from(free, FIRST_DYNAMIC_PORT.max(last + 1))

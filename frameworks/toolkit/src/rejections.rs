@@ -7,7 +7,8 @@ use mezzo_types::AgentId;
 
 use crate::{AgentProfile, Mismatch};
 
-/// Maximum number of recorded agents. Each waiting app has its own record, so a record must not grow with the cluster.
+/// Maximum number of recorded agents. Each waiting app has its own record, so a record must not
+/// grow with the cluster.
 const AGENTS_MAX: usize = 100;
 
 /// The latest rejected offer of each agent, for up to 100 agents.
@@ -24,7 +25,8 @@ pub struct Rejection {
 }
 
 impl Rejections {
-    /// Replaces the record of an agent. An offer to another role replaces nothing, because it explains less.
+    /// Replaces the record of an agent. An offer to another role replaces nothing, because it
+    /// explains less.
     pub fn record(&mut self, agent: &AgentProfile, mismatches: Vec<Mismatch>) {
         let is_recorded = if self.by_agent.contains_key(&agent.id) {
             !matches!(mismatches[..], [Mismatch::Role { .. }])
@@ -58,8 +60,9 @@ impl Rejections {
         lacking.map(|(agent, _)| agent)
     }
 
-    /// Returns the causes in one sentence, the most frequent first: `not enough cpus on 2 of 3 agents (needs 4, offered
-    /// at most 2); port 80 is not offered on 1 of 3 agents`. Returns `None` if nothing is recorded.
+    /// Returns the causes in one sentence, the most frequent first: `not enough cpus on 2 of 3
+    /// agents (needs 4, offered at most 2); port 80 is not offered on 1 of 3 agents`. Returns
+    /// `None` if nothing is recorded.
     pub fn summary(&self) -> Option<String> {
         let mut by_cause: BTreeMap<String, Vec<&Mismatch>> = BTreeMap::new();
         for mismatch in self.by_agent.values().flat_map(|rejection| &rejection.mismatches) {

@@ -7,8 +7,8 @@ use mezzo_types::Now;
 
 use crate::BackoffPolicy;
 
-/// Unanswered requests, each with its own backoff. KILL and RECONCILE need this: a call can be lost, and a new master
-/// says nothing about a task until the task's agent has registered again.
+/// Unanswered requests, each with its own backoff. KILL and RECONCILE need this: a call can be
+/// lost, and a new master says nothing about a task until the task's agent has registered again.
 #[derive(Clone, Debug)]
 pub struct Retries<K> {
     policy: BackoffPolicy,
@@ -59,7 +59,8 @@ impl<K: Ord + Clone> Retries<K> {
         keys
     }
 
-    /// Makes all requests due at once. Call this after each subscription, because earlier calls may be lost.
+    /// Makes all requests due at once. Call this after each subscription, because earlier calls may
+    /// be lost.
     pub fn restart(&mut self, now: Now) {
         for (_, key) in std::mem::take(&mut self.by_deadline) {
             self.schedule(now, key, None);

@@ -8,7 +8,8 @@ use crate::{Allocation, Demand, DiskType, Mismatch, PortDemand, VolumeDemand};
 
 /// One attempt to satisfy a demand. It continues after a mismatch, to report all mismatches.
 pub(crate) struct Selection {
-    /// The usable resources: the instance's own reservation first, then other reserved resources, then the rest.
+    /// The usable resources: the instance's own reservation first, then other reserved resources,
+    /// then the rest.
     candidates: Vec<Resource>,
     taken: Resources,
     mismatches: Vec<Mismatch>,
@@ -29,7 +30,8 @@ impl Selection {
         Selection { last_port, ..self }
     }
 
-    /// Takes the space for a new volume from the smallest disk that fits. The space is not part of the allocation.
+    /// Takes the space for a new volume from the smallest disk that fits. The space is not part of
+    /// the allocation.
     pub(crate) fn take_disk(&mut self, volume: &VolumeDemand) -> Option<Resource> {
         let is_whole = volume.disk == DiskType::Mount;
         let max_mb = if is_whole { volume.max_size_mb.unwrap_or(Scalar::MAX) } else { Scalar::MAX };

@@ -4,8 +4,9 @@ use mezzo_limits::Budget;
 
 /// A [`Budget`] for something whose total cannot be exceeded, such as a range of ports.
 ///
-/// A tenant may hold half of the capacity. The last quarter is only for tenants that stay within an equal share of the
-/// other three quarters, so a greedy tenant leaves room for small and new tenants.
+/// A tenant may hold half of the capacity. The last quarter is only for tenants that stay within an
+/// equal share of the other three quarters, so a greedy tenant leaves room for small and new
+/// tenants.
 #[derive(Debug)]
 pub struct Shares<K> {
     capacity: usize,
@@ -43,7 +44,8 @@ impl<K: Ord + Clone> Shares<K> {
         Err(Excess::Share { wanted: usage.saturating_add(amount), max })
     }
 
-    /// Checks that all tenants together may take `amount` more. An amount of 0 passes even above the capacity.
+    /// Checks that all tenants together may take `amount` more. An amount of 0 passes even above
+    /// the capacity.
     ///
     /// # Errors
     /// The capacity would be exceeded.
@@ -55,7 +57,8 @@ impl<K: Ord + Clone> Shares<K> {
         Ok(())
     }
 
-    /// Charges `amount` to a tenant, even beyond the limits: work that exists already must be counted.
+    /// Charges `amount` to a tenant, even beyond the limits: work that exists already must be
+    /// counted.
     pub fn take(&mut self, tenant: &K, amount: usize) {
         self.budget.take(tenant, amount);
     }

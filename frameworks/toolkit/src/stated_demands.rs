@@ -12,15 +12,17 @@ use crate::calls;
 
 /// The master's limit on the demands of one role.
 const STATED_MAX: usize = 32;
-/// Interval at which the oldest stated demand of a role makes way for an unstated demand. A demand thus stays for over
-/// five minutes, which matters because the master's wait before a preemption starts again with each new demand.
+/// Interval at which the oldest stated demand of a role makes way for an unstated demand. A demand
+/// thus stays for over five minutes, which matters because the master's wait before a preemption
+/// starts again with each new demand.
 const TURN: Duration = Duration::from_secs(10);
 
 /// An encoded demand. Unlike the message, it can be the key of a map.
 type Encoding = Arc<[u8]>;
 
-/// The demands of all waiters, such as apps, by role. Equal demands are stated once. If a role has more demands than
-/// the master accepts, they take turns, so that a demand that cannot be met blocks no other demand for ever.
+/// The demands of all waiters, such as apps, by role. Equal demands are stated once. If a role has
+/// more demands than the master accepts, they take turns, so that a demand that cannot be met
+/// blocks no other demand for ever.
 #[derive(Debug)]
 pub struct StatedDemands<W> {
     by_waiter: BTreeMap<W, (String, Vec<Encoding>)>,
@@ -91,7 +93,8 @@ impl<W: Ord + Clone> StatedDemands<W> {
         self.by_waiter.contains_key(waiter)
     }
 
-    /// Repeats all lists. Call this after each SUBSCRIBE and UPDATE_FRAMEWORK, which can end demands.
+    /// Repeats all lists. Call this after each SUBSCRIBE and UPDATE_FRAMEWORK, which can end
+    /// demands.
     pub fn restate(&mut self) {
         for (role, list) in &mut self.by_role {
             list.is_forgotten = !list.stated.is_empty();
@@ -99,13 +102,14 @@ impl<W: Ord + Clone> StatedDemands<W> {
         }
     }
 
-    /// Returns the end of the current turn in monotonic nanoseconds. Call [`poll_call`](Self::poll_call) at that time.
+    /// Returns the end of the current turn in monotonic nanoseconds. Call
+    /// [`poll_call`](Self::poll_call) at that time.
     pub fn poll_timeout(&self) -> Option<u64> {
         self.turn_ends_ns
     }
 
-    /// Returns the next list that has changed. Send all lists before the ACCEPT calls of the same round, because the
-    /// master may preempt again as soon as an offer is used.
+    /// Returns the next list that has changed. Send all lists before the ACCEPT calls of the same
+    /// round, because the master may preempt again as soon as an offer is used.
     pub fn poll_call(&mut self, now: Now) -> Option<Call> {
         if self.turn_ends_ns.take_if(|end_ns| now.reached(*end_ns)).is_some() {
             self.begin_turn(now);

@@ -14,8 +14,8 @@ const PORTS_MAX: usize = 64;
 
 /// One entry of the call DEMAND, while a scheduler builds that entry.
 ///
-/// The message cannot express every rule. A statement that has omitted a rule never preempts, because the scheduler
-/// might decline the offer for which tasks were evicted.
+/// The message cannot express every rule. A statement that has omitted a rule never preempts,
+/// because the scheduler might decline the offer for which tasks were evicted.
 #[derive(Clone, Debug)]
 pub struct Statement {
     message: scheduler::Demand,
@@ -24,8 +24,8 @@ pub struct Statement {
 }
 
 impl Statement {
-    /// Describes an instance that needs `demand` on any agent. Its volumes do not exist yet. Returns `None` if no offer
-    /// can fit, or if the instance needs no resources.
+    /// Describes an instance that needs `demand` on any agent. Its volumes do not exist yet.
+    /// Returns `None` if no offer can fit, or if the instance needs no resources.
     pub fn new(demand: &Demand) -> Option<Statement> {
         // A reservation cannot be stacked on a reservation for the same role.
         let skipped = usize::from(!demand.volumes.is_empty());
@@ -41,8 +41,9 @@ impl Statement {
         Statement::with_roles(demand, &roles)
     }
 
-    /// Describes an instance that takes `demand` from the reservation of `owner`, and from the free resources beside
-    /// that reservation. The owner's unused volumes count as disk space. Returns `None` if the instance needs no resources.
+    /// Describes an instance that takes `demand` from the reservation of `owner`, and from the free
+    /// resources beside that reservation. The owner's unused volumes count as disk space. Returns
+    /// `None` if the instance needs no resources.
     pub fn of_owner(demand: &Demand, owner: &Owner, agent: &AgentId) -> Option<Statement> {
         let roles = match demand.accepted {
             AcceptedResources::Reserved => role_and_ancestors(&demand.role).collect(),
@@ -104,7 +105,8 @@ impl Statement {
         placement.restrict(&mut self.agents, target);
     }
 
-    /// Excludes the agents that fail [`OfferPool::check_maintenance`](crate::OfferPool::check_maintenance).
+    /// Excludes the agents that fail
+    /// [`OfferPool::check_maintenance`](crate::OfferPool::check_maintenance).
     pub fn avoid_maintenance(&mut self, lead: Duration) {
         self.message.maintenance_margin_seconds = Some(lead.as_secs_f64());
     }
@@ -119,8 +121,8 @@ impl Statement {
         self.agents.is_exact()
     }
 
-    /// Returns the message, which preempts if `preempt` is true and no rule was omitted. Returns `None` if the
-    /// constraints allow no agent.
+    /// Returns the message, which preempts if `preempt` is true and no rule was omitted. Returns
+    /// `None` if the constraints allow no agent.
     pub fn into_message(mut self, preempt: bool) -> Option<scheduler::Demand> {
         if self.agents.allows_no_agent() {
             return None;
@@ -133,7 +135,8 @@ impl Statement {
 }
 
 impl Demand {
-    /// Returns the amounts by resource name. `disk` includes the volumes, and `ports` is the number of ports.
+    /// Returns the amounts by resource name. `disk` includes the volumes, and `ports` is the number
+    /// of ports.
     pub fn quantities(&self) -> Quantities {
         let ports = Scalar::from_units(self.ports.len().try_into().unwrap_or(u32::MAX));
         let mut quantities = Quantities::new();

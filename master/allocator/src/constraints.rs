@@ -11,8 +11,8 @@ use self::expression::Expression;
 pub use self::expression::ExpressionMemory;
 use crate::AgentOptions;
 
-/// The constraints of one role. An agent matches if it satisfies every constraint of at least one group (Mesos 1.11:
-/// `OfferConstraints`).
+/// The constraints of one role. An agent matches if it satisfies every constraint of at least one
+/// group (Mesos 1.11: `OfferConstraints`).
 #[derive(Clone, Debug, PartialEq)]
 pub struct Constraints {
     groups: Vec<Vec<Constraint>>,
@@ -20,8 +20,9 @@ pub struct Constraints {
     expression_bytes: usize,
 }
 
-/// Matching a compiled regular expression of this many bytes takes about as long as one *check*. A check tests whether
-/// one agent can be offered to one framework, and is the unit of the allocator's work limit.
+/// Matching a compiled regular expression of this many bytes takes about as long as one *check*. A
+/// check tests whether one agent can be offered to one framework, and is the unit of the
+/// allocator's work limit.
 const CHECK_BYTES: usize = 128;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -92,7 +93,8 @@ impl Constraints {
     /// Parses the constraints of one role. All roles of a framework share the `memory` budget.
     ///
     /// # Errors
-    /// Returns the group and the index (both from 0) of the first invalid constraint, and the reason.
+    /// Returns the group and the index (both from 0) of the first invalid constraint, and the
+    /// reason.
     pub fn from_proto(
         message: &RoleConstraints,
         memory: &mut ExpressionMemory,
@@ -113,9 +115,9 @@ impl Constraints {
         Ok(Constraints { groups, expression_bytes: before - memory.remaining_bytes() })
     }
 
-    /// Returns the cost of matching the constraints against one agent, which counts towards the work limit of an
-    /// allocation pass. A cost of 1 equals checking whether one agent can be offered to a framework without
-    /// constraints.
+    /// Returns the cost of matching the constraints against one agent, which counts towards the
+    /// work limit of an allocation pass. A cost of 1 equals checking whether one agent can be
+    /// offered to a framework without constraints.
     pub fn extra_work(&self) -> usize {
         self.groups.iter().map(Vec::len).sum::<usize>() + self.expression_bytes / CHECK_BYTES
     }
@@ -165,8 +167,8 @@ fn parse_predicate(
 enum SubjectValue<'a> {
     Missing,
     Text(&'a str),
-    /// A scalar or range attribute. As in Mesos, it satisfies every constraint that compares text or matches a regular
-    /// expression, even a negated one.
+    /// A scalar or range attribute. As in Mesos, it satisfies every constraint that compares text
+    /// or matches a regular expression, even a negated one.
     Other,
 }
 

@@ -10,7 +10,8 @@ use mezzo_types::{
 
 use crate::Constraints;
 
-/// Maximum number of demands of a framework in one role. Each demand searches the cluster on its own.
+/// Maximum number of demands of a framework in one role. Each demand searches the cluster on its
+/// own.
 pub const DEMANDS_MAX: usize = 32;
 
 /// A task that waits for an offer. The fields are those of the scheduler API's message `Demand`.
@@ -26,11 +27,13 @@ pub struct Demand {
     /// The only agent on which the task can run.
     pub agent: Option<AgentId>,
     pub excluded_agents: BTreeSet<AgentId>,
-    /// The roles whose reservations the task accepts; `*` stands for unreserved resources. Empty means all.
+    /// The roles whose reservations the task accepts; `*` stands for unreserved resources. Empty
+    /// means all.
     pub accepted_roles: BTreeSet<String>,
     /// The labels of the task's own reservations.
     pub reservation_labels: Option<Labels>,
-    /// Time before an agent's maintenance from which the task avoids that agent. `None` ignores maintenance.
+    /// Time before an agent's maintenance from which the task avoids that agent. `None` ignores
+    /// maintenance.
     pub maintenance_margin: Option<Duration>,
     pub local_region_only: bool,
     /// True if the task's CPUs and memory are revocable.
@@ -97,7 +100,8 @@ impl Demand {
         ports.count() >= self.port_count && ports.contains(&self.ports)
     }
 
-    /// Returns whether the demands differ at most in the constraints and excluded agents, which change as instances are placed.
+    /// Returns whether the demands differ at most in the constraints and excluded agents, which
+    /// change as instances are placed.
     pub(crate) fn is_same_task(&self, other: &Demand) -> bool {
         let Demand {
             quantities,
@@ -125,12 +129,14 @@ impl Demand {
             && self.preempt == *preempt
     }
 
-    /// Returns whether the task may preempt. A borrower may not, because the pool can shrink while the victims end.
+    /// Returns whether the task may preempt. A borrower may not, because the pool can shrink while
+    /// the victims end.
     pub(crate) fn may_preempt(&self) -> bool {
         self.preempt && !self.revocable
     }
 
-    /// Returns the cost of testing one agent for the demand, in the unit of [`Constraints::extra_work`].
+    /// Returns the cost of testing one agent for the demand, in the unit of
+    /// [`Constraints::extra_work`].
     pub fn work(&self) -> usize {
         let labels = self.reservation_labels.iter().flat_map(Labels::iter).count();
         let constraints = self.constraints.as_ref().map_or(0, Constraints::extra_work);
@@ -138,7 +144,8 @@ impl Demand {
     }
 }
 
-/// A framework's ACCEPT or DECLINE of its offers of one agent. The resources carry their allocation role.
+/// A framework's ACCEPT or DECLINE of its offers of one agent. The resources carry their allocation
+/// role.
 #[derive(Clone, Copy, Debug)]
 pub struct OfferAnswer<'a> {
     pub agent: &'a AgentId,

@@ -22,8 +22,8 @@ pub enum Subject {
 /// A snapshot of the allocator's state that explains the offers for a framework, role or agent.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Explanation {
-    /// One entry per relevant framework and role, in the order in which they get offers. Suppressed and disconnected
-    /// frameworks come last.
+    /// One entry per relevant framework and role, in the order in which they get offers. Suppressed
+    /// and disconnected frameworks come last.
     pub claims: Vec<Claim>,
     /// Number of entries that were omitted from `claims` to limit the work in a large cluster.
     pub omitted: u64,
@@ -35,7 +35,8 @@ pub struct Explanation {
     pub revocable: Quantities,
     /// The revocable resources in the agent's offers, tasks and executors.
     pub borrowed: Quantities,
-    /// Number of agents that are not offered because they are deactivated, draining or disconnected.
+    /// Number of agents that are not offered because they are deactivated, draining or
+    /// disconnected.
     pub inactive_agents: u64,
     /// Set while a plugin's policy applies.
     pub policy: Option<PolicyPeriod>,
@@ -49,17 +50,21 @@ pub struct Claim {
     pub standing: ClaimStanding,
     /// The operator's weight of the role.
     pub weight: f64,
-    /// The values of a plugin's policy. The role's weight is that of the nearest ancestor if the role has none.
+    /// The values of a plugin's policy. The role's weight is that of the nearest ancestor if the
+    /// role has none.
     pub policy: Option<PolicyValues>,
-    /// The framework's dominant resource, and the framework's share of that resource in the cluster, from 0 to 1.
+    /// The framework's dominant resource, and the framework's share of that resource in the
+    /// cluster, from 0 to 1.
     pub dominant: Option<(ResourceName, f64)>,
     /// Resources held in offers, tasks and executors.
     pub held: Quantities,
-    /// Active agents with free resources, grouped by the reason why they are not offered to the framework.
+    /// Active agents with free resources, grouped by the reason why they are not offered to the
+    /// framework.
     pub agents: Vec<AgentGroup>,
     /// `None` if preemption is off, or the framework wants no offers.
     pub preemption: Option<PreemptionState>,
-    /// The other frameworks that hold offers with resources that this claim could use, oldest offer first.
+    /// The other frameworks that hold offers with resources that this claim could use, oldest offer
+    /// first.
     pub offer_holders: Vec<OfferHolder>,
 }
 
@@ -77,7 +82,8 @@ pub struct OfferHolder {
 /// The offer state of a framework in a role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClaimStanding {
-    /// The framework waits for offers. `before` is the number of (framework, role) pairs that get offers before it.
+    /// The framework waits for offers. `before` is the number of (framework, role) pairs that get
+    /// offers before it.
     Waiting {
         before: u64,
     },
@@ -88,8 +94,8 @@ pub enum ClaimStanding {
 /// A group of agents that are not offered to a framework for the same reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AgentGroup {
-    /// The reason why these agents are not offered. `None` means that nothing prevents an offer, although a framework
-    /// earlier in the allocation order may get the agents first.
+    /// The reason why these agents are not offered. `None` means that nothing prevents an offer,
+    /// although a framework earlier in the allocation order may get the agents first.
     pub obstacle: Option<Obstacle>,
     pub agents: u64,
     pub example: AgentId,
@@ -109,7 +115,8 @@ pub enum Obstacle {
     Gpus,
     /// The agent is in a remote region, and the framework lacks the `REGION_AWARE` capability.
     Region,
-    /// The agent is suspect or shutting down, and the framework has the `AGENT_CONDITIONS` capability.
+    /// The agent is suspect or shutting down, and the framework has the `AGENT_CONDITIONS`
+    /// capability.
     Condition,
     /// The resources available to the framework are below the minimum size of an offer.
     BelowMinimum,
@@ -117,8 +124,8 @@ pub enum Obstacle {
     Limit,
     /// The resources are kept free for roles with unmet guarantees.
     Headroom,
-    /// The framework declined these resources. The earliest decline filter expires at `until_ns`, in monotonic
-    /// nanoseconds.
+    /// The framework declined these resources. The earliest decline filter expires at `until_ns`,
+    /// in monotonic nanoseconds.
     Refused { until_ns: u64 },
     /// The framework's constraints exclude the agent.
     Constraints,

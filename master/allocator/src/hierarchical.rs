@@ -1,9 +1,10 @@
 //! Event-driven hierarchical allocation.
 //!
-//! A *client* is one framework in one role. Each event updates the state and adds the affected agents or clients to the
-//! work queue: an agent when resources are freed, a client when a decline filter expires or offers are revived. An
-//! allocation *pass* processes only the work queue. The client with the smallest share is served first, and gets all
-//! eligible free resources of an agent.
+//! A *client* is one framework in one role. Each event updates the state and adds the affected
+//! agents or clients to the work queue: an agent when resources are freed, a client when a decline
+//! filter expires or offers are revived. An allocation *pass* processes only the work queue. The
+//! client with the smallest share is served first, and gets all eligible free resources of an
+//! agent.
 //!
 //! A shared volume is offered to one framework at a time, regardless of the tasks that use it.
 
@@ -60,8 +61,8 @@ use self::roles::{NodeId, RoleTree};
 use self::work_queue::WorkQueue;
 use crate::{AllocatorConfig, FrameworkOptions, PolicyPeriod, Violation};
 
-/// The built-in [`Allocator`](crate::Allocator), which shares resources along the role hierarchy. The module
-/// documentation describes the algorithm.
+/// The built-in [`Allocator`](crate::Allocator), which shares resources along the role hierarchy.
+/// The module documentation describes the algorithm.
 pub struct HierarchicalAllocator {
     config: AllocatorConfig,
     /// The default minimum offer size, from [`AllocatorConfig::min_allocatable`].
@@ -76,19 +77,21 @@ pub struct HierarchicalAllocator {
     agents: Agents,
     agent_numbers: IdMap<AgentId, AgentIndex>,
     work_queue: WorkQueue,
-    /// The agents that changed since the master last asked; `None` while the master does not need them.
+    /// The agents that changed since the master last asked; `None` while the master does not need
+    /// them.
     changed_agents: Option<BTreeSet<AgentId>>,
     offer_cache: OfferCache,
     hold_back: HoldBack,
     /// Set while a plugin's policy applies. The tree holds the policy itself.
     policy_period: Option<PolicyPeriod>,
     demands: Demands,
-    /// Monotonic time of the next allocation pass; `Some` if and only if the work queue is not empty.
+    /// Monotonic time of the next allocation pass; `Some` if and only if the work queue is not
+    /// empty.
     due: Option<u64>,
     /// Monotonic time of the last allocation pass during which a framework wanted offers.
     last_pass: Option<u64>,
-    /// The first inconsistency that a caller caused, such as recovering resources that were not allocated.
-    /// `check_invariants` reports it.
+    /// The first inconsistency that a caller caused, such as recovering resources that were not
+    /// allocated. `check_invariants` reports it.
     fault: Option<Violation>,
 }
 
@@ -104,7 +107,8 @@ impl Framework {
         self.active && self.options.roles.contains(role) && !self.options.suppressed.contains(role)
     }
 
-    /// Returns the framework's roles that are listed in `roles`, or all of them if the list is empty.
+    /// Returns the framework's roles that are listed in `roles`, or all of them if the list is
+    /// empty.
     fn select_roles(&self, roles: &[String]) -> BTreeSet<String> {
         if roles.is_empty() {
             return self.options.roles.clone();
@@ -145,7 +149,8 @@ impl HierarchicalAllocator {
         Some((number, self.agents.get(number)?))
     }
 
-    /// Adds the agent to the work queue if it has resources to offer, and schedules an allocation pass.
+    /// Adds the agent to the work queue if it has resources to offer, and schedules an allocation
+    /// pass.
     fn enqueue_agent(&mut self, now: Now, agent: AgentIndex) {
         self.work_queue.add(agent);
         self.schedule(now);
@@ -156,7 +161,8 @@ impl HierarchicalAllocator {
         self.schedule_clients(now, self.tree.clients_of(framework));
     }
 
-    /// Schedules offers of free resources to the given clients (frameworks in roles), if they want offers.
+    /// Schedules offers of free resources to the given clients (frameworks in roles), if they want
+    /// offers.
     fn schedule_clients(&mut self, now: Now, clients: Vec<NodeId>) {
         for client in clients {
             if self.tree.is_live(client) {
@@ -167,8 +173,9 @@ impl HierarchicalAllocator {
         self.schedule(now);
     }
 
-    /// Updates the work queue and the allocation order after quota consumption changed. Roles that are below their
-    /// quota limit again are queued for offers. Roles that reached their limit are taken off the queue.
+    /// Updates the work queue and the allocation order after quota consumption changed. Roles that
+    /// are below their quota limit again are queued for offers. Roles that reached their limit are
+    /// taken off the queue.
     fn apply_quota_changes(&mut self) {
         for role in self.quotas.take_relieved() {
             let is_full = self.quotas.quota_priority(role) == QuotaPriority::Full
@@ -192,7 +199,8 @@ impl HierarchicalAllocator {
         }
     }
 
-    /// Puts agents back into the work queue if their resources were withheld for a quota and may be available now.
+    /// Puts agents back into the work queue if their resources were withheld for a quota and may be
+    /// available now.
     fn recheck_quotas(&mut self, now: Now) {
         self.apply_quota_changes();
         for agent in self.quotas.take_agents_to_recheck() {
@@ -201,8 +209,8 @@ impl HierarchicalAllocator {
         self.schedule(now);
     }
 
-    /// Schedules the next allocation pass: immediately after an idle period, otherwise the `coalesce` interval after
-    /// the previous pass.
+    /// Schedules the next allocation pass: immediately after an idle period, otherwise the
+    /// `coalesce` interval after the previous pass.
     fn schedule(&mut self, now: Now) {
         if self.work_queue.is_empty() {
             self.due = None;
@@ -213,9 +221,9 @@ impl HierarchicalAllocator {
         self.due.get_or_insert(now.mono_ns.max(earliest));
     }
 
-    /// Recomputes whether the agent can be offered: it must be active and have enough free resources. Also updates the
-    /// cluster-wide sum of free resources that quotas use. Call this after the agent's resources, its state or the
-    /// minimum offer size changed.
+    /// Recomputes whether the agent can be offered: it must be active and have enough free
+    /// resources. Also updates the cluster-wide sum of free resources that quotas use. Call this
+    /// after the agent's resources, its state or the minimum offer size changed.
     fn reindex(&mut self, number: AgentIndex) {
         let Some(agent) = self.agents.get_mut(number) else { return };
         if let Some(changed) = &mut self.changed_agents {
@@ -252,8 +260,9 @@ impl HierarchicalAllocator {
         self.reindex(number);
     }
 
-    /// Copies the framework's offer preferences for `role` into the role tree. Removes the framework's node for that
-    /// role if the framework is not subscribed to the role and holds no resources in it.
+    /// Copies the framework's offer preferences for `role` into the role tree. Removes the
+    /// framework's node for that role if the framework is not subscribed to the role and holds no
+    /// resources in it.
     fn sync_client(&mut self, framework: &FrameworkId, role: &str) {
         let state = self.frameworks.get(framework);
         let subscribed = state.is_some_and(|state| state.options.roles.contains(role));
@@ -336,8 +345,8 @@ impl HierarchicalAllocator {
         }
     }
 
-    /// Records `resources` as allocated to the framework in `role`, without checking that they are free.
-    /// The caller must call `update_free` afterwards.
+    /// Records `resources` as allocated to the framework in `role`, without checking that they are
+    /// free. The caller must call `update_free` afterwards.
     fn hold(
         &mut self,
         framework: &FrameworkId,
@@ -358,8 +367,8 @@ impl HierarchicalAllocator {
         }
     }
 
-    /// Recomputes the agent's free resources. `hold` records an allocation without doing that, so call this once after
-    /// a series of `hold` calls.
+    /// Recomputes the agent's free resources. `hold` records an allocation without doing that, so
+    /// call this once after a series of `hold` calls.
     fn update_free(&mut self, number: AgentIndex) {
         if let Some(agent) = self.agents.get_mut(number) {
             agent.recompute();
@@ -397,9 +406,9 @@ impl HierarchicalAllocator {
         Some(())
     }
 
-    /// Updates shares and quota consumption after the client (a framework in a role) released `resources`.
-    /// `share_amounts` is subtracted from its share. `is_last` is true if the client holds nothing more on that
-    /// agent.
+    /// Updates shares and quota consumption after the client (a framework in a role) released
+    /// `resources`. `share_amounts` is subtracted from its share. `is_last` is true if the client
+    /// holds nothing more on that agent.
     fn record_release(
         &mut self,
         client: NodeId,

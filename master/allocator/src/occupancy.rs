@@ -16,7 +16,8 @@ pub trait Occupancy {
     /// Returns the offers whose [`HeldOffer::serial`] is at least `serial`, oldest first.
     fn offers_from(&self, serial: u64) -> HeldOffers<'_>;
 
-    /// Returns the sum of the unreserved, non-revocable resources that are on offer to the role, without its sub-roles.
+    /// Returns the sum of the unreserved, non-revocable resources that are on offer to the role,
+    /// without its sub-roles.
     fn offered(&self, role: &str) -> Quantities;
 }
 

@@ -11,7 +11,8 @@ use mezzo_types::{FrameworkId, Principal, Quantities};
 
 use crate::{ConstraintError, Constraints, ExpressionMemory};
 
-/// Maximum number of weights and constraints. Applying that many takes milliseconds, during which no offers are made.
+/// Maximum number of weights and constraints. Applying that many takes milliseconds, during which
+/// no offers are made.
 const ENTRIES_MAX: usize = 10_000;
 const VALID_FOR_DEFAULT: Duration = Duration::from_secs(60);
 

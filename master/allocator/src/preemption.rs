@@ -1,4 +1,5 @@
-//! The results of [`Allocator::preempt`](crate::Allocator::preempt) and [`Allocator::rescind`](crate::Allocator::rescind).
+//! The results of [`Allocator::preempt`](crate::Allocator::preempt) and
+//! [`Allocator::rescind`](crate::Allocator::rescind).
 
 use std::fmt;
 use std::sync::Arc;
@@ -48,8 +49,8 @@ impl fmt::Display for Entitlement {
     }
 }
 
-/// The prospect of a waiting framework to get resources by preemption. Of several demands or agents, the greatest value
-/// is reported.
+/// The prospect of a waiting framework to get resources by preemption. Of several demands or
+/// agents, the greatest value is reported.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PreemptionState {
     /// The framework has stated no demand that may preempt.

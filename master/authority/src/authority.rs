@@ -43,12 +43,14 @@ pub struct Authority {
     ca: Arc<Ca>,
     own: Enrollment,
     store: Arc<Store>,
-    /// Held while a master leaves, so that two leaving masters do not count each other towards the quorum.
+    /// Held while a master leaves, so that two leaving masters do not count each other towards the
+    /// quorum.
     leaving_master: Mutex<()>,
 }
 
 impl Authority {
-    /// Creates the authority, which keeps `roster` current. Returns `None` if the daemon does not have the CA's key.
+    /// Creates the authority, which keeps `roster` current. Returns `None` if the daemon does not
+    /// have the CA's key.
     pub fn new(
         leader: Arc<dyn Leader>,
         upkeep: &Upkeep,
@@ -82,8 +84,8 @@ impl Authority {
         }
     }
 
-    /// Checks that an agent does not register with a host name of another machine, whose tasks it would then get. Records
-    /// that the agent's machine is not gone.
+    /// Checks that an agent does not register with a host name of another machine, whose tasks it
+    /// would then get. Records that the agent's machine is not gone.
     pub async fn admit_agent(&self, principal: Option<&str>, host: &str) -> Result<()> {
         let records = self.store.lock().await?;
         records.check_agent_host(principal, host)?;
@@ -127,11 +129,13 @@ impl Authority {
         let mut records = self.store.lock().await?;
         let changes = match &machine {
             Some(machine) => match records.join(now(), &secret, machine, &fingerprints) {
-                // Only a request with a valid token gets these results, so strangers do not learn the range.
+                // Only a request with a valid token gets these results, so strangers do not learn
+                // the range.
                 Ok(changes) => routes_checked.map(|()| changes)?,
                 Err(AuthorityError::NameTaken { .. }) => {
                     routes_checked?;
-                    // Registrations of agents need the lock, and must not wait for the scan of all agents.
+                    // Registrations of agents need the lock, and must not wait for the scan of all
+                    // agents.
                     drop(records);
                     records = self.free_names(machine).await?;
                     records.join(now(), &secret, machine, &fingerprints)?
@@ -182,7 +186,8 @@ impl Authority {
         Ok(response)
     }
 
-    /// Needs no quorum: a deposed leader may sign a key that was revoked since, but all daemons refuse that key.
+    /// Needs no quorum: a deposed leader may sign a key that was revoked since, but all daemons
+    /// refuse that key.
     async fn renew(&self, request: &SigningRequest) -> Result<Response> {
         let (key, records) = (verify(request)?, self.store.lock().await?);
         let (_, certificate) = self.issue(&records, &key)?;
@@ -251,7 +256,8 @@ impl Authority {
         if member.machine.name == self.own.subject.name {
             return Err(AuthorityError::IsLeader(member.machine.name));
         }
-        // Revoke the keys last, because the group may need this master's vote to commit its removal.
+        // Revoke the keys last, because the group may need this master's vote to commit its
+        // removal.
         if member.is_master() {
             self.leader.remove_masters(&member.machine).await?;
         }

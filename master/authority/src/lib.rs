@@ -1,7 +1,7 @@
 //! The leading master's side of enrollment: tokens, machines, users and revocations.
 //!
-//! The records are stored in the masters' key-value store, without secrets or private keys. `mezzo-enrollment` defines
-//! the API and contains its clients.
+//! The records are stored in the masters' key-value store, without secrets or private keys.
+//! `mezzo-enrollment` defines the API and contains its clients.
 //!
 //! | Module | Contents |
 //! |---|---|

@@ -5,7 +5,8 @@ use mezzo_proto::v1::master::MasterStatus;
 
 use crate::error::{AuthorityError, Result};
 
-/// Checks that a majority of the voters on other machines responds. Passes if no voter is on `machine`.
+/// Checks that a majority of the voters on other machines responds. Passes if no voter is on
+/// `machine`.
 pub(crate) fn check_without(machine: &Machine, masters: &[MasterStatus]) -> Result<()> {
     let voters = masters.iter().filter(|master| master.votes);
     let (leaving, remaining): (Vec<_>, Vec<_>) =
@@ -23,7 +24,8 @@ pub(crate) fn check_without(machine: &Machine, masters: &[MasterStatus]) -> Resu
 mod tests {
     use super::*;
 
-    /// Lets the first master leave. `V` is a live voter, `v` a silent voter, and `L` a live learner.
+    /// Lets the first master leave. `V` is a live voter, `v` a silent voter, and `L` a live
+    /// learner.
     fn check(masters: &str) -> Result<()> {
         let masters = masters.char_indices().map(|(number, state)| MasterStatus {
             address: format!("m{number}:5050"),

@@ -1,7 +1,7 @@
 //! The records in memory, without I/O.
 //!
-//! A method that decides a request changes nothing. It returns [`Change`]s, which the caller commits and then passes to
-//! [`Records::apply`]. The argument `now` is the time since 1970.
+//! A method that decides a request changes nothing. It returns [`Change`]s, which the caller
+//! commits and then passes to [`Records::apply`]. The argument `now` is the time since 1970.
 
 mod departures;
 mod joins;
@@ -24,7 +24,8 @@ use crate::error::{AuthorityError, Result, below};
 /// Maximum number of users. Every daemon has a copy of their permissions.
 const USERS_MAX: usize = 10_000;
 
-/// The new value of a record; `None` deletes it. The JSON is on disk, so later versions must be able to read it.
+/// The new value of a record; `None` deletes it. The JSON is on disk, so later versions must be
+/// able to read it.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Change {

@@ -45,7 +45,8 @@ impl Store {
         Ok(Arc::clone(self.records.get_or_try_init(|| self.load()).await?).lock_owned().await)
     }
 
-    /// Commits in a separate task, so that the copy follows the store even if the caller disconnects.
+    /// Commits in a separate task, so that the copy follows the store even if the caller
+    /// disconnects.
     pub(crate) async fn commit(
         self: &Arc<Self>,
         mut records: Locked,
@@ -60,7 +61,8 @@ impl Store {
         committing.await.map_err(|error| AuthorityError::Store(error.into()))?
     }
 
-    /// Updates the masters in the roster, and passes a changed roster to this master and to all streams.
+    /// Updates the masters in the roster, and passes a changed roster to this master and to all
+    /// streams.
     pub(crate) fn publish(&self, records: &mut Records) -> Result<()> {
         records.set_masters(self.leader.masters().borrow().clone());
         if self.roster.replace(records.roster()) || self.line.borrow().is_empty() {

@@ -98,8 +98,8 @@ impl Master {
                 self.update_pool(now, &agent, pool)
             }
             (Some(FromAgent::Unregister(_)), Some(agent)) => self.unregister(now, &agent),
-            // An unknown message type, sent by an agent of a newer release. Ignoring it is safe, because new message
-            // types must not require a reply.
+            // An unknown message type, sent by an agent of a newer release. Ignoring it is safe,
+            // because new message types must not require a reply.
             (None, Some(_)) => {}
             (Some(FromAgent::ExecutorMessage(message)), Some(agent)) => {
                 self.message_from_executor(&agent, message);
@@ -153,7 +153,8 @@ impl Master {
         self.view_agent(id);
     }
 
-    /// Records that the agent is alive. Any message from the agent counts as a sign of life, not only a pong.
+    /// Records that the agent is alive. Any message from the agent counts as a sign of life, not
+    /// only a pong.
     fn record_liveness(&mut self, now: Now, id: &AgentId) {
         let Some(agent) = self.agents.get_mut(id) else { return };
         agent.received_since_ping = true;
@@ -184,8 +185,9 @@ impl Master {
         self.output.close_link(link, Position(0));
     }
 
-    /// Checks whether the agent sent anything since the last ping, and sends the next ping. An agent that was silent
-    /// for too long is queued to be marked unreachable. Pings continue meanwhile, because it may still answer.
+    /// Checks whether the agent sent anything since the last ping, and sends the next ping. An
+    /// agent that was silent for too long is queued to be marked unreachable. Pings continue
+    /// meanwhile, because it may still answer.
     pub(crate) fn ping(&mut self, now: Now, link: LinkId) {
         let Some(id) = self.agents.of_link(link).cloned() else { return };
         let interval = self.config.agent_ping_timeout;
@@ -204,7 +206,8 @@ impl Master {
         }
     }
 
-    /// Handles the end of an agent's connection. The agent's resources are not offered until it reregisters.
+    /// Handles the end of an agent's connection. The agent's resources are not offered until it
+    /// reregisters.
     pub(crate) fn link_closed(&mut self, now: Now, link: LinkId) {
         let Some(id) = self.agents.of_link(link).cloned() else { return };
         self.unlink(now, &id);

@@ -1,5 +1,5 @@
-//! ACL checks for frameworks, and for operators who act on frameworks or resources. The master's API layer authorizes
-//! all other operator calls, including reads.
+//! ACL checks for frameworks, and for operators who act on frameworks or resources. The master's
+//! API layer authorizes all other operator calls, including reads.
 
 use std::collections::BTreeSet;
 
@@ -30,9 +30,9 @@ pub(crate) fn put_principal(
     Ok(())
 }
 
-/// Checks whether the operator `principal` may apply `action` to `framework`, or to its `task`. `framework` is `None` if it is
-/// unknown. An operator that may neither do that nor view the framework gets the same denial as for an unknown
-/// framework, which does not name the owner.
+/// Checks whether the operator `principal` may apply `action` to `framework`, or to its `task`.
+/// `framework` is `None` if it is unknown. An operator that may neither do that nor view the
+/// framework gets the same denial as for an unknown framework, which does not name the owner.
 pub(crate) fn may_manage(
     acls: &Acls,
     action: Action,
@@ -54,10 +54,12 @@ pub(crate) fn may_manage(
 }
 
 impl Framework {
-    /// Returns the principal for ACL checks: the authenticated principal, or else the claimed principal.
+    /// Returns the principal for ACL checks: the authenticated principal, or else the claimed
+    /// principal.
     ///
-    /// A framework acts only after it has subscribed, so a claim grants permissions only if the masters require no
-    /// authentication. An agent's claim merely keeps other tenants from tearing a restored framework down.
+    /// A framework acts only after it has subscribed, so a claim grants permissions only if the
+    /// masters require no authentication. An agent's claim merely keeps other tenants from tearing
+    /// a restored framework down.
     pub(crate) fn acl_principal(&self) -> Option<&str> {
         self.info().principal.as_deref()
     }
@@ -71,8 +73,8 @@ impl Framework {
         may_subscribe(acls, self.acl_principal(), roles)
     }
 
-    /// Checks whether the framework may launch the task on an agent with the resources `total`. `executor` is the
-    /// executor of its task group, if any.
+    /// Checks whether the framework may launch the task on an agent with the resources `total`.
+    /// `executor` is the executor of its task group, if any.
     pub(crate) fn may_run(
         &self,
         acls: &Acls,
@@ -91,7 +93,8 @@ impl Framework {
         self.may_run_as(acls, role, user, container.as_ref())
     }
 
-    /// Checks whether the framework may start a task group's executor, whose user can differ from the tasks' users.
+    /// Checks whether the framework may start a task group's executor, whose user can differ from
+    /// the tasks' users.
     pub(crate) fn may_start(
         &self,
         acls: &Acls,
@@ -108,8 +111,8 @@ impl Framework {
         self.may_run_as(acls, role, user, executor.container.as_ref())
     }
 
-    /// Checks whether the framework may run a task as `user`. If the container has the privileges of root, the
-    /// framework needs the permission to run tasks as root, regardless of `user`.
+    /// Checks whether the framework may run a task as `user`. If the container has the privileges
+    /// of root, the framework needs the permission to run tasks as root, regardless of `user`.
     fn may_run_as(
         &self,
         acls: &Acls,
@@ -127,9 +130,10 @@ impl Framework {
         acls.check_on(self.acl_principal(), Action::RunTasks, task)
     }
 
-    /// Checks whether the framework may use the persistent volumes among `resources`. As in Mesos, the volumes of `eng`
-    /// are also offered to `eng/web`. A principal that is confined to `eng/web` must not get their data, so it needs the
-    /// permission to subscribe to `eng`, unless it created the volume.
+    /// Checks whether the framework may use the persistent volumes among `resources`. As in Mesos,
+    /// the volumes of `eng` are also offered to `eng/web`. A principal that is confined to
+    /// `eng/web` must not get their data, so it needs the permission to subscribe to `eng`, unless
+    /// it created the volume.
     fn may_use_volumes<'a>(
         &self,
         acls: &Acls,
@@ -165,8 +169,8 @@ fn volume_role(resource: &v1::Resource) -> Option<&str> {
     Some(resource.reservations.last().map_or(resource.role(), |top| top.role()))
 }
 
-/// Returns whether `principal` created `volume`. Reads the creator from `total`, the agent's resources, because the
-/// request could name a false creator.
+/// Returns whether `principal` created `volume`. Reads the creator from `total`, the agent's
+/// resources, because the request could name a false creator.
 fn is_creator(principal: Option<&str>, volume: &v1::Resource, total: &Resources) -> bool {
     let Ok(volume) = Resource::from_proto(volume) else { return false };
     let existing = total.find_alike(&Resource { allocation_role: None, ..volume });
@@ -204,8 +208,8 @@ pub(crate) fn may_apply_operation(
             removed
                 .iter()
                 .try_for_each(|(_, reserver)| check(Action::UnreserveResources, reserver))?;
-            // If no reservation is removed, check every resource. `added` omits a reservation that is also in `source`,
-            // and is empty if `source` equals `resources`.
+            // If no reservation is removed, check every resource. `added` omits a reservation that
+            // is also in `source`, and is empty if `source` equals `resources`.
             if removed.is_empty() {
                 resources
                     .iter()
@@ -231,19 +235,21 @@ pub(crate) fn may_apply_operation(
     }
 }
 
-/// Checks whether `principal` may destroy `volume` on an agent with the resources `total`. The denial is the same for
-/// every volume, so it reveals neither the creator nor whether the volume exists.
+/// Checks whether `principal` may destroy `volume` on an agent with the resources `total`. The
+/// denial is the same for every volume, so it reveals neither the creator nor whether the volume
+/// exists.
 fn may_destroy(
     acls: &Acls,
     principal: Option<&str>,
     volume: &Resource,
     total: &Resources,
 ) -> Result<(), AccessDenied> {
-    // Read the volume's creator from the agent's resources, not from the request. Volumes compare equal regardless of
-    // their creator, so the request could name a false creator.
+    // Read the volume's creator from the agent's resources, not from the request. Volumes compare
+    // equal regardless of their creator, so the request could name a false creator.
     let existing = total.find_alike(volume).or_else(|| {
-        // The volume does not exist. Do not hide that from a caller that may create the volume, because a CREATE would
-        // reveal it anyway. For such a caller, check the creator that the request names.
+        // The volume does not exist. Do not hide that from a caller that may create the volume,
+        // because a CREATE would reveal it anyway. For such a caller, check the creator that the
+        // request names.
         let role = volume.reservation_role().unwrap_or(UNRESERVED_ROLE);
         acls.allow(principal, Action::CreateVolumes, Some(role)).then_some(volume)
     });
@@ -257,7 +263,8 @@ fn may_destroy(
     if is_allowed { Ok(()) } else { acls.check_all(principal, Action::DestroyVolumes) }
 }
 
-/// Returns whether an operator call of `principal` may rescind offers to `role` in order to apply the operation.
+/// Returns whether an operator call of `principal` may rescind offers to `role` in order to apply
+/// the operation.
 pub(crate) fn may_rescind(
     acls: &Acls,
     principal: Option<&str>,
@@ -265,8 +272,9 @@ pub(crate) fn may_rescind(
     role: &str,
 ) -> bool {
     let for_role = |action| acls.allow(principal, action, Some(role));
-    // The ACLs for UNRESERVE and DESTROY name principals, so they cannot be checked against `role`. The caller needs
-    // either that permission for all principals, or the permission to RESERVE or CREATE for `role`.
+    // The ACLs for UNRESERVE and DESTROY name principals, so they cannot be checked against `role`.
+    // The caller needs either that permission for all principals, or the permission to RESERVE or
+    // CREATE for `role`.
     match operation {
         ResourceOperation::Reserve { .. } => for_role(Action::ReserveResources),
         ResourceOperation::Unreserve { .. } => {

@@ -23,13 +23,14 @@ pub struct Config {
     pub agent_ping_timeout: Duration,
     /// Number of consecutive unanswered pings after which an agent is unreachable.
     pub max_agent_ping_timeouts: u32,
-    /// Time after which an agent is marked unreachable if it has not reregistered since a disconnection or a master
-    /// failover. After a master failover, frameworks also get at least this long to resubscribe.
+    /// Time after which an agent is marked unreachable if it has not reregistered since a
+    /// disconnection or a master failover. After a master failover, frameworks also get at least
+    /// this long to resubscribe.
     pub agent_reregister_timeout: Duration,
     /// Maximum rate at which agents are marked unreachable; `None` means unlimited.
     pub agent_removal_rate_limit: Option<RateLimit>,
-    /// Maximum percentage (0 to 100) of the known agents that a new leader may mark unreachable because they did not
-    /// reregister. If more are missing, the master stops.
+    /// Maximum percentage (0 to 100) of the known agents that a new leader may mark unreachable
+    /// because they did not reregister. If more are missing, the master stops.
     pub recovery_agent_removal_limit_percent: f64,
     /// Rate limits for framework calls (`--rate-limits`).
     pub call_rates: CallRates,
@@ -39,8 +40,8 @@ pub struct Config {
     pub registry_gc_interval: Duration,
     /// Maximum age of entries in the lists of unreachable and gone agents.
     pub registry_max_agent_age: Duration,
-    /// Maximum length of the list of unreachable agents, and of the list of gone agents. The oldest entries are dropped
-    /// first.
+    /// Maximum length of the list of unreachable agents, and of the list of gone agents. The oldest
+    /// entries are dropped first.
     pub registry_max_agent_count: usize,
 }
 

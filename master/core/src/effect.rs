@@ -15,8 +15,9 @@ use crate::frameworks::FrameworkOwner;
 use crate::input::{LinkId, RequestId, StreamId};
 use crate::refusal::Refusal;
 
-/// An action for the master's I/O layer to perform. Effects are performed in order. An effect with `after` waits until
-/// that log position is committed, and later effects for the same destination wait behind it.
+/// An action for the master's I/O layer to perform. Effects are performed in order. An effect with
+/// `after` waits until that log position is committed, and later effects for the same destination
+/// wait behind it.
 #[derive(Debug)]
 pub enum Effect {
     /// Append a command to the replicated log. The n-th command has position n.
@@ -39,8 +40,8 @@ pub enum Effect {
     LogUnreachable { agent: AgentId, hostname: String },
     /// Log that an agent is being removed, because its host rebooted and joined as `successor`.
     LogReplaced { agent: AgentId, successor: AgentId },
-    /// Stop leading and exit with this error message. Used after a failover if so many agents have not reregistered
-    /// that marking them all unreachable would be unsafe.
+    /// Stop leading and exit with this error message. Used after a failover if so many agents have
+    /// not reregistered that marking them all unreachable would be unsafe.
     Halt(String),
 }
 
@@ -57,7 +58,8 @@ pub enum Answer {
     Resized(v1::TaskSize),
     /// The node id assigned to a joining master.
     Master { node_id: u64 },
-    /// The answer to `mezzo explain`: the time, the allocator's explanation, and the commits of optimistic frameworks.
+    /// The answer to `mezzo explain`: the time, the allocator's explanation, and the commits of
+    /// optimistic frameworks.
     Explanation(Now, Box<Explanation>, BTreeMap<FrameworkId, v1::master::CommitHistory>),
     /// The input of the allocation policy plugin.
     Usage(Box<ClusterUsage>),
@@ -90,8 +92,8 @@ pub enum AgentState {
     Gone,
 }
 
-/// A change to a task. It omits the unchanged fields, which can be large and which the API view (the copy of the state
-/// that serves reads) already has.
+/// A change to a task. It omits the unchanged fields, which can be large and which the API view
+/// (the copy of the state that serves reads) already has.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TaskDelta {
     pub framework: FrameworkId,
@@ -113,13 +115,13 @@ pub struct NewOffer {
     pub agent: AgentId,
     /// The resources, with the offer's role as their allocation role.
     pub resources: Resources,
-    /// The encoded `v1::Offer`. It takes a tenth of the decoded message's memory, and the operator API can send it
-    /// without re-encoding.
+    /// The encoded `v1::Offer`. It takes a tenth of the decoded message's memory, and the operator
+    /// API can send it without re-encoding.
     pub encoded: Bytes,
 }
 
-/// An update to the view, the copy of the state that serves read requests. Updates carry whole values, so they are
-/// idempotent.
+/// An update to the view, the copy of the state that serves read requests. Updates carry whole
+/// values, so they are idempotent.
 #[derive(Debug, Clone, PartialEq)]
 pub enum ViewChange {
     /// A framework was added or changed.
@@ -148,7 +150,8 @@ pub enum ViewChange {
         /// Time at which the agent entered `state`.
         since_unix_ns: i64,
         registered_unix_ns: i64,
-        /// Total resources, including dynamic reservations, volumes and the pool of revocable resources.
+        /// Total resources, including dynamic reservations, volumes and the pool of revocable
+        /// resources.
         total: Vec<v1::Resource>,
         /// True if an operator stopped offers of the agent.
         deactivated: bool,
@@ -159,10 +162,11 @@ pub enum ViewChange {
         /// True if the master's probes do not reach the agent's port.
         port_blocked: bool,
     },
-    /// An agent unregistered, or was unreachable or gone for so long that it was pruned from the registry.
+    /// An agent unregistered, or was unreachable or gone for so long that it was pruned from the
+    /// registry.
     AgentRemoved(AgentId),
-    /// A task was added, or its details became known. A single status is appended to the task's history; several
-    /// statuses replace the history.
+    /// A task was added, or its details became known. A single status is appended to the task's
+    /// history; several statuses replace the history.
     Task(v1::Task),
     /// A known task changed state or received a status.
     TaskDelta(TaskDelta),
@@ -175,11 +179,13 @@ pub enum ViewChange {
     },
     /// The task's terminal update was acknowledged; the task is completed.
     TaskCompleted(FrameworkId, TaskId),
-    /// An agent reported its completed tasks of a framework, oldest first. They replace the agent's completed tasks with
-    /// the same ids. They are ignored unless the view has the framework, with `user` as its user.
+    /// An agent reported its completed tasks of a framework, oldest first. They replace the agent's
+    /// completed tasks with the same ids. They are ignored unless the view has the framework, with
+    /// `user` as its user.
     CompletedTasks { framework: FrameworkId, user: String, agent: AgentId, tasks: Vec<v1::Task> },
-    /// A task's framework was removed, but the task keeps running and holds its resources until the agent has shut it
-    /// down. If the view already has the task, the view keeps the name and the user that it has stored.
+    /// A task's framework was removed, but the task keeps running and holds its resources until the
+    /// agent has shut it down. If the view already has the task, the view keeps the name and the
+    /// user that it has stored.
     OrphanTask(v1::Task),
     /// The master no longer waits for the tasks of a removed framework on this agent.
     OrphanTasksRemoved { framework: FrameworkId, agent: AgentId },

@@ -1,7 +1,7 @@
 //! Generates unique ids for frameworks and agents.
 //!
-//! A framework or agent can present an id that this master has not issued, if the registry was restored from an older
-//! backup. The master then advances its counter past the number in that id.
+//! A framework or agent can present an id that this master has not issued, if the registry was
+//! restored from an older backup. The master then advances its counter past the number in that id.
 
 use mezzo_proto::storage::v1::command::Command as CommandKind;
 use mezzo_proto::storage::v1::{Counters, PutCounters};
@@ -9,10 +9,12 @@ use mezzo_types::{AgentId, FrameworkId, Now, Position};
 
 use crate::master::Master;
 
-/// Limits how far an unknown agent or framework id may advance the id counter, so that a forged id cannot exhaust it.
+/// Limits how far an unknown agent or framework id may advance the id counter, so that a forged id
+/// cannot exhaust it.
 ///
-/// The master accepts the id if its number is below `counter + SKIPPED_MAX`. It also accepts a number below the Unix
-/// time in milliseconds ([`unix_millis`]), because the counter restarts from that time after a restore.
+/// The master accepts the id if its number is below `counter + SKIPPED_MAX`. It also accepts a
+/// number below the Unix time in milliseconds ([`unix_millis`]), because the counter restarts from
+/// that time after a restore.
 const SKIPPED_MAX: u64 = 1 << 20;
 
 /// Threshold above which an id counter is considered corrupt. Such a counter could overflow, so it
@@ -39,23 +41,25 @@ impl Ids {
         &self.counters.cluster_id
     }
 
-    /// Returns whether the number in the framework's id is too high to have been issued by this cluster.
+    /// Returns whether the number in the framework's id is too high to have been issued by this
+    /// cluster.
     pub(crate) fn is_forged_framework(&self, now: Now, id: &FrameworkId) -> bool {
         let number = self.number_in(id.as_str(), "-");
         number.is_some_and(|number| number >= id_number_limit(now, self.counters.next_framework))
     }
 
-    /// Returns whether the agent id must be forged: it does not have this cluster's format, or its number is too high
-    /// to have been issued.
+    /// Returns whether the agent id must be forged: it does not have this cluster's format, or its
+    /// number is too high to have been issued.
     pub(crate) fn is_forged_agent(&self, now: Now, id: &AgentId) -> bool {
-        // Accept only the canonical spelling of the number. Otherwise `S7` and `S007` would be two agents with the same
-        // number.
+        // Accept only the canonical spelling of the number. Otherwise `S7` and `S007` would be two
+        // agents with the same number.
         let number = self.number_in(id.as_str(), "-S");
         let number = number.filter(|number| id.as_str().ends_with(&format!("-S{number}")));
         number.is_none_or(|number| number >= id_number_limit(now, self.counters.next_agent))
     }
 
-    /// Returns the number in an id of this cluster. `separator` comes between the cluster's id and the number.
+    /// Returns the number in an id of this cluster. `separator` comes between the cluster's id and
+    /// the number.
     fn number_in(&self, id: &str, separator: &str) -> Option<u64> {
         id.strip_prefix(&self.counters.cluster_id)?.strip_prefix(separator)?.parse().ok()
     }
@@ -89,8 +93,9 @@ impl Master {
         node_id
     }
 
-    /// Advances the counter past the number in the framework's id, so that the id is not issued again. Ignores a number
-    /// that is too high to be genuine, so that a forged id cannot exhaust the counter.
+    /// Advances the counter past the number in the framework's id, so that the id is not issued
+    /// again. Ignores a number that is too high to be genuine, so that a forged id cannot exhaust
+    /// the counter.
     pub(crate) fn skip_framework_id(&mut self, now: Now, id: &FrameworkId) {
         if self.ids.is_forged_framework(now, id) {
             return;
@@ -117,15 +122,16 @@ impl Master {
     }
 }
 
-/// Returns the limit for the number at the end of an agent or framework id: an id at or above the limit counts as
-/// forged. `next` is the next number that the master would issue. The limit is higher than `next`, because after a
-/// restore from an older backup, genuine ids can be above `next`.
+/// Returns the limit for the number at the end of an agent or framework id: an id at or above the
+/// limit counts as forged. `next` is the next number that the master would issue. The limit is
+/// higher than `next`, because after a restore from an older backup, genuine ids can be above
+/// `next`.
 fn id_number_limit(now: Now, next: u64) -> u64 {
     next.saturating_add(SKIPPED_MAX).max(unix_millis(now))
 }
 
-/// Returns the Unix time in milliseconds. After the registry is restored from a backup, the id counters continue from
-/// this number, so that ids issued after the backup are not issued again.
+/// Returns the Unix time in milliseconds. After the registry is restored from a backup, the id
+/// counters continue from this number, so that ids issued after the backup are not issued again.
 fn unix_millis(now: Now) -> u64 {
     u64::try_from(now.unix_ns).unwrap_or_default() / 1_000_000
 }

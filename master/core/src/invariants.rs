@@ -14,7 +14,8 @@ pub struct Violation {
 }
 
 impl Master {
-    /// Checks that the whole state is consistent. Slow; meant for tests, simulation and sampled checks.
+    /// Checks that the whole state is consistent. Slow; meant for tests, simulation and sampled
+    /// checks.
     ///
     /// # Errors
     /// Returns the first violation found.
@@ -44,15 +45,16 @@ impl Master {
         executors.sum()
     }
 
-    /// Checks for each connected agent that the offered resources plus those of tasks and executors do not exceed the
-    /// total. Agents that have not reregistered since a failover are skipped: they are not offered, and the registry
-    /// can list finished tasks for them.
+    /// Checks for each connected agent that the offered resources plus those of tasks and executors
+    /// do not exceed the total. Agents that have not reregistered since a failover are skipped:
+    /// they are not offered, and the registry can list finished tasks for them.
     ///
-    /// Any number of tasks may use a shared volume, but the volume is in at most one offer. If an operation on the
-    /// agent failed, tasks may hold reservations that do not exist, so only the quantities are compared.
+    /// Any number of tasks may use a shared volume, but the volume is in at most one offer. If an
+    /// operation on the agent failed, tasks may hold reservations that do not exist, so only the
+    /// quantities are compared.
     ///
-    /// An agent may register with less than its tasks hold. That excess must not grow, and a resource must not be offered
-    /// while it is overcommitted.
+    /// An agent may register with less than its tasks hold. That excess must not grow, and a
+    /// resource must not be offered while it is overcommitted.
     fn check_no_double_offer(&self) -> Result<(), Violation> {
         for agent in self.agents.iter().filter(|agent| agent.link().is_some()) {
             let mut used = Resources::default();
@@ -76,7 +78,8 @@ impl Master {
             for resources in agent.ending_resources() {
                 used += &resources.non_shared().unallocated();
             }
-            // A pool may shrink below the borrowed amount. The allocator checks that offers fit when it makes them.
+            // A pool may shrink below the borrowed amount. The allocator checks that offers fit
+            // when it makes them.
             let used = used.non_revocable();
             let enough = if agent.has_failed_operation() {
                 (agent.total() + agent.excess()).quantities().contains(&used.quantities())
@@ -101,8 +104,9 @@ impl Master {
         Ok(())
     }
 
-    /// Checks that each operation is in its agent's list, under the operation's sequence number. Also checks that an
-    /// agent's pending operations do not change the quantities of its resources.
+    /// Checks that each operation is in its agent's list, under the operation's sequence number.
+    /// Also checks that an agent's pending operations do not change the quantities of its
+    /// resources.
     fn check_operation_records(&self) -> Result<(), Violation> {
         let broken = |detail: String| Err(Violation { name: "no-operation-lost", detail });
         for operation in self.operations.iter() {
@@ -156,8 +160,8 @@ impl Master {
         Ok(())
     }
 
-    /// Checks that frameworks, agents, tasks and offers refer to each other consistently, and that each task is listed
-    /// by its agent.
+    /// Checks that frameworks, agents, tasks and offers refer to each other consistently, and that
+    /// each task is listed by its agent.
     fn check_references(&self) -> Result<(), Violation> {
         let broken = |detail: String| Err(Violation { name: "no-task-lost", detail });
         for framework in self.frameworks.iter() {

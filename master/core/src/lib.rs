@@ -1,8 +1,9 @@
 //! The master's state machine, without I/O.
 //!
-//! The I/O layer, or *shell* (`mezzo-master`), turns network messages into an [`Input`] and passes it to
-//! [`Master::handle`] with the current time. It then performs every [`Effect`] that [`Master::poll_effect`] returns.
-//! This crate never reads a clock, draws a random number or blocks.
+//! The I/O layer, or *shell* (`mezzo-master`), turns network messages into an [`Input`] and passes
+//! it to [`Master::handle`] with the current time. It then performs every [`Effect`] that
+//! [`Master::poll_effect`] returns. This crate never reads a clock, draws a random number or
+//! blocks.
 //!
 //! | module | contents |
 //! |---|---|
@@ -28,14 +29,16 @@
 //! - The *registry* is the state that the masters replicate through the raft log.
 //! - The *ledger* is the part of the registry that records which task is placed on which agent.
 //! - A *placement* is the registry's record that a task or an operation was sent to an agent.
-//! - A *recovered* agent or framework is known from before a failover and has not reconnected to this leader yet.
+//! - A *recovered* agent or framework is known from before a failover and has not reconnected to
+//!   this leader yet.
 //! - A *link* is an agent's connection; a *stream* is a framework's event stream.
-//! - The *view*, or *API view*, is the shell's copy of the state, which serves read-only API requests.
+//! - The *view*, or *API view*, is the shell's copy of the state, which serves read-only API
+//!   requests.
 //!
 //! # Durability
-//! Every [`Effect::Persist`] has a [`Position`](mezzo_types::Position), counted from 1. A message that depends on
-//! persisted state carries that position and is sent only after the position is committed. The shell keeps messages to
-//! one destination in order.
+//! Every [`Effect::Persist`] has a [`Position`](mezzo_types::Position), counted from 1. A message
+//! that depends on persisted state carries that position and is sent only after the position is
+//! committed. The shell keeps messages to one destination in order.
 
 mod agents;
 mod authorization;

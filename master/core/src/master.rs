@@ -28,9 +28,9 @@ use crate::timers::{Timer, Timers};
 
 /// The state machine of the leading master. The crate's documentation describes how to drive it.
 ///
-/// The state is divided into parts, such as agents, frameworks and offers. Each part keeps its fields private and
-/// updates them together with its indexes. The methods of `Master` coordinate the parts, and are defined in the parts'
-/// modules.
+/// The state is divided into parts, such as agents, frameworks and offers. Each part keeps its
+/// fields private and updates them together with its indexes. The methods of `Master` coordinate
+/// the parts, and are defined in the parts' modules.
 pub struct Master {
     pub(crate) config: Config,
     /// Permissions of frameworks and operators.
@@ -43,7 +43,8 @@ pub struct Master {
     pub(crate) agents: Agents,
     pub(crate) conditions: Conditions,
     pub(crate) removal_rate: RemovalRate,
-    /// Agents that reregistered with a task digest and have not sent the details of their tasks yet.
+    /// Agents that reregistered with a task digest and have not sent the details of their tasks
+    /// yet.
     pub(crate) descriptions: Descriptions,
     pub(crate) offers: Offers,
     pub(crate) availability: Availability,
@@ -58,7 +59,8 @@ pub struct Master {
     pub(crate) timers: Timers,
     pub(crate) throttle: Throttle,
     pub(crate) statistics: Statistics,
-    /// Set while the master's disk is full: the error with which launches and new agents are rejected.
+    /// Set while the master's disk is full: the error with which launches and new agents are
+    /// rejected.
     pub(crate) shortage: Option<Refusal>,
     /// The bytes that the subscriptions of each principal have written since the disk became full.
     pub(crate) full_disk_writes: Budget<Option<Principal>>,
@@ -160,7 +162,8 @@ impl Master {
         self.run_deferred_work(now);
     }
 
-    /// Runs the timers that are due at `now`. Call it when the time from [`Master::poll_timeout`] has passed.
+    /// Runs the timers that are due at `now`. Call it when the time from [`Master::poll_timeout`]
+    /// has passed.
     pub fn handle_timeout(&mut self, now: Now) {
         while let Some(timer) = self.timers.pop_due(now.mono_ns) {
             match timer {
@@ -183,8 +186,9 @@ impl Master {
         self.run_deferred_work(now);
     }
 
-    /// Runs the work that is deferred until an input is fully handled: completing drains, requesting task lists from
-    /// agents, allocation, unused offers, preemption, inverse offers and AVAILABILITY events.
+    /// Runs the work that is deferred until an input is fully handled: completing drains,
+    /// requesting task lists from agents, allocation, unused offers, preemption, inverse offers and
+    /// AVAILABILITY events.
     fn run_deferred_work(&mut self, now: Now) {
         self.complete_drains(now);
         self.request_task_lists();
@@ -262,7 +266,8 @@ impl Master {
         }
     }
 
-    /// Sends an event, and counts it in the statistics of the framework that owns the stream, if any.
+    /// Sends an event, and counts it in the statistics of the framework that owns the stream, if
+    /// any.
     pub(crate) fn send_event(&mut self, stream: StreamId, event: Event, after: Position) {
         let framework =
             self.frameworks.of_stream(stream).and_then(|id| self.statistics.framework(id));
@@ -324,7 +329,8 @@ impl Master {
         }
     }
 
-    /// Updates the API view (the copy of the state that serves reads) with the task's state and its newest status.
+    /// Updates the API view (the copy of the state that serves reads) with the task's state and its
+    /// newest status.
     pub(crate) fn view_task(&mut self, framework: &FrameworkId, task: &TaskId) {
         let task = self.frameworks.task(framework, task);
         if let Some(task) = task {

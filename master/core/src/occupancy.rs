@@ -23,8 +23,8 @@ impl Cluster<'_> {
         Box::new(ids.into_iter().flat_map(OfferIds::iter).filter_map(|id| self.offers.held(id)))
     }
 
-    /// Returns the agent's command tasks and executors, each with its latest launch. Returns `None` if the master does
-    /// not know yet which tasks share an executor.
+    /// Returns the agent's command tasks and executors, each with its latest launch. Returns `None`
+    /// if the master does not know yet which tasks share an executor.
     fn containers(&self, agent: &Agent) -> Option<Vec<(LaunchPosition, Occupant)>> {
         let mut executors =
             BTreeMap::from_iter(agent.executors().iter().map(|((framework, id), executor)| {

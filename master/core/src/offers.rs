@@ -29,18 +29,20 @@ use crate::master::Master;
 use crate::occupancy::Cluster;
 use crate::timers::Timer;
 
-/// Encoded size of a typical offer, in bytes. Only the bytes beyond it count towards [`EXCESS_BYTES_MAX`].
+/// Encoded size of a typical offer, in bytes. Only the bytes beyond it count towards
+/// [`EXCESS_BYTES_MAX`].
 const TYPICAL_OFFER_BYTES: usize = 640;
 
-/// Limit on the size of a framework's outstanding offers, in bytes. Only the part of each offer beyond
-/// [`TYPICAL_OFFER_BYTES`] counts. An offer can be large because an `AgentInfo` can take 128 KiB, and
-/// hundreds of such offers would overflow the framework's send queue.
+/// Limit on the size of a framework's outstanding offers, in bytes. Only the part of each offer
+/// beyond [`TYPICAL_OFFER_BYTES`] counts. An offer can be large because an `AgentInfo` can take
+/// 128 KiB, and hundreds of such offers would overflow the framework's send queue.
 ///
-/// At the limit, the framework still gets offers of up to [`TYPICAL_OFFER_BYTES`]. Larger offers wait until
-/// the framework accepts or declines an offer.
+/// At the limit, the framework still gets offers of up to [`TYPICAL_OFFER_BYTES`]. Larger offers
+/// wait until the framework accepts or declines an offer.
 pub(crate) const EXCESS_BYTES_MAX: usize = 16 << 20;
 
-/// Size at which OFFERS events are split. The standard gRPC client library rejects messages over 4 MiB.
+/// Size at which OFFERS events are split. The standard gRPC client library rejects messages over
+/// 4 MiB.
 pub(crate) const EVENT_BYTES: usize = 1 << 20;
 
 /// Default duration of a decline filter, as in Mesos.
@@ -67,8 +69,8 @@ struct Batch {
 impl Master {
     /// Turns allocations into offers, and sends them in as few OFFERS events as their size allows.
     pub(crate) fn make_offers(&mut self, now: Now, allocations: Vec<Allocation>) {
-        // Track the log position that each framework's offers must wait for, so that an agent is not offered before its
-        // registration is committed.
+        // Track the log position that each framework's offers must wait for, so that an agent is
+        // not offered before its registration is committed.
         let mut by_framework: BTreeMap<FrameworkId, (Position, Vec<Batch>)> = BTreeMap::new();
         for allocation in allocations {
             let unavailability = self.unavailability_of(&allocation.agent);
@@ -103,8 +105,9 @@ impl Master {
                 && (framework.offers().excess_bytes() + excess_bytes > EXCESS_BYTES_MAX
                     || !self.offers.fits_budget(&principal, excess_bytes))
             {
-                // This offer would take the outstanding offers of the framework or its principal over their size limit.
-                // Return the resources to the allocator as if the framework had declined the offer.
+                // This offer would take the outstanding offers of the framework or its principal
+                // over their size limit. Return the resources to the allocator as if the framework
+                // had declined the offer.
                 let Allocation { framework, agent, resources, .. } = allocation;
                 self.allocator.offer_ended(now, &agent, &resources);
                 self.allocator.recover(now, &framework, &agent, &resources, Some(DEFAULT_REFUSE));
@@ -169,8 +172,8 @@ impl Master {
         }
     }
 
-    /// Allocates specific resources without an offer, on all agents or on no agent, and rescinds the offers in the way.
-    /// The resources must have `role` as their allocation role.
+    /// Allocates specific resources without an offer, on all agents or on no agent, and rescinds
+    /// the offers in the way. The resources must have `role` as their allocation role.
     pub(crate) fn allocate_directly(
         &mut self,
         now: Now,
@@ -178,7 +181,8 @@ impl Master {
         role: &str,
         demands: &[(&AgentId, &Resources)],
     ) -> Result<(), Vec<(AgentId, Conflict)>> {
-        // Without this step, a fast caller would take freed resources before a framework with a smaller share is offered them.
+        // Without this step, a fast caller would take freed resources before a framework with a
+        // smaller share is offered them.
         let pending = self
             .allocator
             .allocate_agents(now, &Vec::from_iter(demands.iter().map(|(agent, _)| *agent)));
@@ -213,7 +217,8 @@ impl Master {
         self.rescind_with_filter(now, id, None);
     }
 
-    /// Rescinds an offer. The framework is not offered the same resources again for the duration `refuse`.
+    /// Rescinds an offer. The framework is not offered the same resources again for the duration
+    /// `refuse`.
     fn rescind_with_filter(&mut self, now: Now, id: &OfferId, refuse: Option<Duration>) {
         let Some(offer) = self.take_offer(now, id) else { return };
         self.statistics.offers_rescinded += 1;
@@ -305,8 +310,9 @@ impl Master {
         }
     }
 
-    /// Takes unused offers back if a demand of another framework fits them, and offers their agent to that framework.
-    /// The decline filter keeps the holder from getting the rest of the agent back at once.
+    /// Takes unused offers back if a demand of another framework fits them, and offers their agent
+    /// to that framework. The decline filter keeps the holder from getting the rest of the agent
+    /// back at once.
     pub(crate) fn rescind_unused_offers(&mut self, now: Now) {
         let cluster =
             Cluster { agents: &self.agents, frameworks: &self.frameworks, offers: &self.offers };
@@ -319,15 +325,16 @@ impl Master {
         self.make_offers(now, allocations);
     }
 
-    /// Rescinds an offer that was not answered within `--offer-timeout`. Also sets a decline filter. Otherwise the
-    /// framework would be offered the same resources again at once, for as long as it has the lowest share.
+    /// Rescinds an offer that was not answered within `--offer-timeout`. Also sets a decline
+    /// filter. Otherwise the framework would be offered the same resources again at once, for as
+    /// long as it has the lowest share.
     pub(crate) fn offer_timeout(&mut self, now: Now, id: &OfferId) {
         self.rescind_with_filter(now, id, Some(DEFAULT_REFUSE));
     }
 }
 
-/// Converts resources to the format that the framework understands. Without RESERVATION_REFINEMENT, that is Mesos' old
-/// format with the `role` field, which is `*` for unreserved resources.
+/// Converts resources to the format that the framework understands. Without RESERVATION_REFINEMENT,
+/// that is Mesos' old format with the `role` field, which is `*` for unreserved resources.
 fn resources_for_framework(info: &v1::FrameworkInfo, resources: &Resources) -> Vec<v1::Resource> {
     if has_capability(info, Capability::ReservationRefinement) {
         return resources.to_proto();
@@ -335,8 +342,8 @@ fn resources_for_framework(info: &v1::FrameworkInfo, resources: &Resources) -> V
     resources.to_proto_unrefined().unwrap_or_else(|| resources.to_proto())
 }
 
-/// Strips `allocation_info` for frameworks without MULTI_ROLE (MESOS-8237). Such frameworks compare `Resource` messages
-/// for equality, and the extra field would break the comparison.
+/// Strips `allocation_info` for frameworks without MULTI_ROLE (MESOS-8237). Such frameworks compare
+/// `Resource` messages for equality, and the extra field would break the comparison.
 fn adapt_to_framework(info: &v1::FrameworkInfo, mut offer: v1::Offer) -> v1::Offer {
     if !has_capability(info, Capability::MultiRole) {
         offer.allocation_info = None;

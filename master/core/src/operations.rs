@@ -1,10 +1,10 @@
 //! Operations on resources, from the request to the acknowledged terminal status.
 //!
-//! As in Mesos, the master applies operations speculatively: the result is offered and available to the next operation
-//! before the agent confirms it. The agent receives all requests in order and rejects any that depend on a failed
-//! operation. The master therefore keeps two totals for each agent: the confirmed resources, and the speculative
-//! resources, which include pending operations. When an operation fails, the speculative total is rebuilt from the
-//! confirmed total.
+//! As in Mesos, the master applies operations speculatively: the result is offered and available to
+//! the next operation before the agent confirms it. The agent receives all requests in order and
+//! rejects any that depend on a failed operation. The master therefore keeps two totals for each
+//! agent: the confirmed resources, and the speculative resources, which include pending operations.
+//! When an operation fails, the speculative total is rebuilt from the confirmed total.
 //!
 //! | module | contents |
 //! |---|---|
@@ -46,9 +46,10 @@ use crate::master::Master;
 use crate::refusal::{Refusal, conflict};
 
 impl Master {
-    /// Applies an operation to the agent's total resources before the agent confirms it, and gives the operation its
-    /// sequence number. The caller must have checked the operation against `agent.total` and updated the allocator.
-    /// Returns the registry record to commit and the message to send afterwards.
+    /// Applies an operation to the agent's total resources before the agent confirms it, and gives
+    /// the operation its sequence number. The caller must have checked the operation against
+    /// `agent.total` and updated the allocator. Returns the registry record to commit and the
+    /// message to send afterwards.
     pub(crate) fn begin_operation(
         &mut self,
         framework: Option<&FrameworkId>,
@@ -182,7 +183,8 @@ impl Master {
         }
     }
 
-    /// Adds an operation to the table, to the indexes of its agent and framework, and to the statistics.
+    /// Adds an operation to the table, to the indexes of its agent and framework, and to the
+    /// statistics.
     pub(crate) fn insert_operation(&mut self, operation: Operation) {
         self.statistics.operations.count_new(operation.info.r#type(), operation.latest().state());
         self.operations.insert(&mut self.agents, &mut self.frameworks, operation);
@@ -252,8 +254,8 @@ impl Master {
         released
     }
 
-    /// Returns the total resources that the agent will have if its pending operations succeed. Skips operations that
-    /// can no longer be applied.
+    /// Returns the total resources that the agent will have if its pending operations succeed.
+    /// Skips operations that can no longer be applied.
     fn speculative_total(&self, id: &AgentId) -> Resources {
         let Some(agent) = self.agents.get(id) else { return Resources::default() };
         let mut total = agent.confirmed_total().clone();
@@ -266,7 +268,8 @@ impl Master {
         total
     }
 
-    /// Replaces the agent's total resources after a failed operation, and rescinds its offers if the total changed.
+    /// Replaces the agent's total resources after a failed operation, and rescinds its offers if
+    /// the total changed.
     fn replace_total(&mut self, now: Now, id: &AgentId, total: Resources) {
         let Some(agent) = self.agents.get_mut(id) else { return };
         if !agent.correct_total(&total) {
@@ -277,7 +280,8 @@ impl Master {
         self.view_agent(id);
     }
 
-    /// Writes the agent's confirmed resources, including reservations and volumes, to the registry for future leaders.
+    /// Writes the agent's confirmed resources, including reservations and volumes, to the registry
+    /// for future leaders.
     fn persist_total(&mut self, now: Now, id: &AgentId) {
         let Some(agent) = self.agents.get(id) else { return };
         if agent.is_unreachable() {
@@ -287,7 +291,8 @@ impl Master {
         self.persist_agent(since, id, agent_record::State::Admitted);
     }
 
-    /// Returns whether the operation has an id and its framework still exists to acknowledge statuses.
+    /// Returns whether the operation has an id and its framework still exists to acknowledge
+    /// statuses.
     fn wants_feedback(&self, operation: &Operation) -> bool {
         let framework = operation.framework.as_ref();
         operation.id().is_some() && framework.is_some_and(|id| self.frameworks.contains(id))
@@ -340,7 +345,8 @@ impl Master {
     }
 }
 
-/// Returns whether any conversion in `steps` consumes a resource that matches one of `resources`, ignoring amounts.
+/// Returns whether any conversion in `steps` consumes a resource that matches one of `resources`,
+/// ignoring amounts.
 pub(crate) fn consumes_any(steps: &[Conversion], resources: &Resources) -> bool {
     steps.iter().any(|step| {
         step.consumed

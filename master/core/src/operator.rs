@@ -84,7 +84,8 @@ impl Master {
         Ok(Answer::Killing { framework, agent })
     }
 
-    /// Begins a resize for an operator. Unless this fails, `request` is answered when the resize has ended.
+    /// Begins a resize for an operator. Unless this fails, `request` is answered when the resize
+    /// has ended.
     pub(crate) fn operator_resize(
         &mut self,
         now: Now,
@@ -113,8 +114,8 @@ impl Master {
     ) -> Result<&Task, Refusal> {
         let owners: Vec<FrameworkId> = match framework {
             Some(id) => vec![id],
-            // Ignore tasks that this operator may not act on. A denial would reveal the task and its owner, which the
-            // ACLs may hide from the operator.
+            // Ignore tasks that this operator may not act on. A denial would reveal the task and
+            // its owner, which the ACLs may hide from the operator.
             None => self
                 .frameworks
                 .iter()
@@ -141,8 +142,8 @@ impl Master {
             }
         };
         let entry = self.frameworks.get(owner);
-        // The answer must not reveal whether a hidden task exists. A grant's decision depends on the task's role, so
-        // the tasks of other roles count as missing.
+        // The answer must not reveal whether a hidden task exists. A grant's decision depends on
+        // the task's role, so the tasks of other roles count as missing.
         let entry = match may_manage(&self.acls, action, principal, entry, Some(task)) {
             Ok(()) => entry,
             Err(denied) if denied.depends_on_role() => None,

@@ -12,9 +12,9 @@ use crate::effect::{Answer, AuditRecord, Effect, ViewChange};
 use crate::input::{LinkId, RequestId, StreamId};
 use crate::refusal::Refusal;
 
-/// Queue of effects (messages, log writes and so on) that the I/O layer has yet to carry out. The n-th `Persist` effect
-/// has log position n. Only this module adds effects, so that `position` always equals the number of `Persist` effects
-/// added.
+/// Queue of effects (messages, log writes and so on) that the I/O layer has yet to carry out. The
+/// n-th `Persist` effect has log position n. Only this module adds effects, so that `position`
+/// always equals the number of `Persist` effects added.
 #[derive(Debug, Default)]
 pub(crate) struct Output {
     effects: VecDeque<Effect>,
@@ -34,8 +34,8 @@ impl Output {
         self.position
     }
 
-    /// Returns the log position of the newest command. A message that waits for this position is sent only after all
-    /// commands so far are committed.
+    /// Returns the log position of the newest command. A message that waits for this position is
+    /// sent only after all commands so far are committed.
     pub(crate) fn last_position(&self) -> Position {
         self.position
     }

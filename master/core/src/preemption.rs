@@ -1,7 +1,7 @@
 //! Carries out the allocator's preemptions.
 //!
-//! The cluster has one preemption in progress at a time. Victims count towards quotas until they have ended, so a
-//! second preemption could push their role below its guarantee.
+//! The cluster has one preemption in progress at a time. Victims count towards quotas until they
+//! have ended, so a second preemption could push their role below its guarantee.
 
 use std::time::Duration;
 
@@ -16,8 +16,8 @@ use crate::input::LinkId;
 use crate::occupancy::Cluster;
 use crate::output::Output;
 
-/// Time after which victims that have not ended stop blocking other preemptions. It is twice the longest
-/// `--eviction-grace`.
+/// Time after which victims that have not ended stop blocking other preemptions. It is twice the
+/// longest `--eviction-grace`.
 const EVICTION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The preemption in progress.

@@ -15,7 +15,8 @@ pub struct Refusal {
     pub message: String,
 }
 
-/// The class of a [`Refusal`]. It selects the status code of a call, and the reason in the status of a rejected task.
+/// The class of a [`Refusal`]. It selects the status code of a call, and the reason in the status
+/// of a rejected task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RefusalKind {
     /// The request breaks a rule of the API.

@@ -1,7 +1,7 @@
 //! The registry, which is the state that the masters replicate, and the commands that change it.
 //!
-//! Applying a command is deterministic and never fails. The same commands in the same order give the same state on
-//! every master, and a command that refers to an unknown record changes nothing.
+//! Applying a command is deterministic and never fails. The same commands in the same order give
+//! the same state on every master, and a command that refers to an unknown record changes nothing.
 
 mod invariants;
 
@@ -17,8 +17,8 @@ use mezzo_proto::v1::WeightInfo;
 use mezzo_proto::v1::quota::QuotaConfig;
 use mezzo_types::{AgentId, FrameworkId, TaskId};
 
-/// The replicated state: agents, frameworks, the agent of each task, pending operations, operator settings and id
-/// counters.
+/// The replicated state: agents, frameworks, the agent of each task, pending operations, operator
+/// settings and id counters.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Registry {
     pub agents: BTreeMap<AgentId, AgentRecord>,
@@ -36,12 +36,14 @@ pub struct Registry {
     /// The version of the registry format, as stored. Read it through [`Registry::format`].
     pub format: PutFormat,
     pub counters: Counters,
-    /// The state that frameworks have stored, by key. `mezzo-master-state` interprets it; the core does not.
+    /// The state that frameworks have stored, by key. `mezzo-master-state` interprets it; the core
+    /// does not.
     pub state: BTreeMap<String, StateRecord>,
 }
 
 impl Registry {
-    /// Applies a committed command that passed [`check_known`](crate::check_known). An unknown command changes nothing.
+    /// Applies a committed command that passed [`check_known`](crate::check_known). An unknown
+    /// command changes nothing.
     pub fn apply(&mut self, command: &Command) {
         let Some(kind) = &command.command else { return };
         match kind {
@@ -179,8 +181,8 @@ mod tests {
 
     use super::*;
 
-    /// Also guards performance: this test would take minutes if removing a framework scanned the tasks of all
-    /// frameworks.
+    /// Also guards performance: this test would take minutes if removing a framework scanned the
+    /// tasks of all frameworks.
     #[test]
     fn removes_only_the_tasks_of_a_removed_framework() {
         let mut registry = Registry::default();

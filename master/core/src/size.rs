@@ -1,8 +1,9 @@
 //! Size limits that keep requests from overflowing the replicated log or the master's memory.
 //!
-//! A request may have 64 MiB, but an entry of the replicated log only 16 MiB. Data that will be persisted is therefore
-//! measured before any state changes, and the error reports the size and the limit. The limits are far above what Mesos
-//! frameworks send; `docs/reference/limits.md` lists them.
+//! A request may have 64 MiB, but an entry of the replicated log only 16 MiB. Data that will be
+//! persisted is therefore measured before any state changes, and the error reports the size and the
+//! limit. The limits are far above what Mesos frameworks send; `docs/reference/limits.md` lists
+//! them.
 
 mod calls;
 mod commands;
@@ -31,18 +32,19 @@ pub(crate) use tasks::{ACCEPT_BYTES_MAX, executor, task};
 /// Maximum size of a FrameworkInfo. It is stored for as long as the framework may resubscribe.
 pub(crate) const FRAMEWORK_INFO_BYTES_MAX: usize = 64 << 10;
 
-/// Maximum length of an error message. It may quote the request, and is repeated for each task of that request.
+/// Maximum length of an error message. It may quote the request, and is repeated for each task of
+/// that request.
 const MESSAGE_BYTES_MAX: usize = 4096;
 
-/// Maximum length of a user name or a principal. The length matters because these names are copied into tasks and audit
-/// log entries.
+/// Maximum length of a user name or a principal. The length matters because these names are copied
+/// into tasks and audit log entries.
 const NAME_BYTES_MAX: usize = 1024;
 
 /// Maximum length of an id or UUID in a status that an agent reports.
 pub(crate) const STATUS_ID_BYTES_MAX: usize = 255;
 
-/// Returns the message, cut to `MESSAGE_BYTES_MAX`. The middle is removed, because the start names the field and the
-/// end states the rule.
+/// Returns the message, cut to `MESSAGE_BYTES_MAX`. The middle is removed, because the start names
+/// the field and the end states the rule.
 pub(crate) fn shortened(message: &str) -> String {
     if message.len() <= MESSAGE_BYTES_MAX {
         return message.to_owned();

@@ -1,5 +1,5 @@
-//! A follower's up-to-date copy of the leader's data structures. With this copy, the time to become the leader does not
-//! grow with the size of the cluster.
+//! A follower's up-to-date copy of the leader's data structures. With this copy, the time to become
+//! the leader does not grow with the size of the cluster.
 
 use std::sync::Arc;
 
@@ -24,10 +24,11 @@ use crate::validation::ConstraintsOfRoles;
 
 /// The state of a master that is not the leader. It must receive every committed command, in order.
 pub struct Standby {
-    /// Holds the agents, frameworks and tasks. It receives no inputs until this master becomes the leader.
+    /// Holds the agents, frameworks and tasks. It receives no inputs until this master becomes the
+    /// leader.
     master: Master,
-    /// The parts of the registry that `master` does not hold, such as operator settings and id counters. They are
-    /// small.
+    /// The parts of the registry that `master` does not hold, such as operator settings and id
+    /// counters. They are small.
     cluster_state: Registry,
 }
 
@@ -66,8 +67,8 @@ impl Standby {
         }
     }
 
-    /// Applies one committed command. The result is the same as applying the command with [`Registry::apply`] and then
-    /// loading that registry with [`Standby::load`].
+    /// Applies one committed command. The result is the same as applying the command with
+    /// [`Registry::apply`] and then loading that registry with [`Standby::load`].
     pub fn apply(&mut self, now: Now, command: &Command) {
         match &command.command {
             Some(Kind::PutAgent(put)) => {
@@ -122,8 +123,8 @@ impl Standby {
         }
     }
 
-    /// Returns the next update for the API view (the copy of the state that serves reads). A standby produces no other
-    /// effects.
+    /// Returns the next update for the API view (the copy of the state that serves reads). A
+    /// standby produces no other effects.
     pub fn poll_view(&mut self) -> Option<ViewChange> {
         match self.master.poll_effect()? {
             Effect::View(change) => Some(*change),
@@ -131,16 +132,17 @@ impl Standby {
         }
     }
 
-    /// Returns the state other than agents, frameworks and tasks: masters, counters and operator settings.
+    /// Returns the state other than agents, frameworks and tasks: masters, counters and operator
+    /// settings.
     pub fn cluster_state(&self) -> &Registry {
         &self.cluster_state
     }
 
     /// Turns the standby into the leader of `term`. `info` describes this master.
     ///
-    /// Known frameworks and agents start disconnected. Each agent is reconciled and offered as soon as it reregisters,
-    /// without waiting for other agents. Agents that do not reregister within the reregister timeout are marked
-    /// unreachable.
+    /// Known frameworks and agents start disconnected. Each agent is reconciled and offered as soon
+    /// as it reregisters, without waiting for other agents. Agents that do not reregister within
+    /// the reregister timeout are marked unreachable.
     pub fn lead(self, now: Now, term: u64, info: v1::MasterInfo) -> Master {
         let Self { mut master, cluster_state } = self;
         master.term = term;
@@ -194,8 +196,8 @@ impl Standby {
         master.view_framework(id);
     }
 
-    /// Adds the most recently removed frameworks to the API view, so that it can list their tasks. Skips records without
-    /// a user, because the ACLs cannot be applied to them.
+    /// Adds the most recently removed frameworks to the API view, so that it can list their tasks.
+    /// Skips records without a user, because the ACLs cannot be applied to them.
     fn view_completed_frameworks(&mut self, registry: &Registry) {
         let mut completed: Vec<_> = registry
             .frameworks
@@ -330,7 +332,8 @@ impl Master {
         standby.lead(now, term, info)
     }
 
-    /// Marks the tasks of unreachable agents as unreachable. Other tasks get their state when their agents reregister.
+    /// Marks the tasks of unreachable agents as unreachable. Other tasks get their state when their
+    /// agents reregister.
     fn mark_unreachable_tasks(&mut self) {
         for (since, id) in self.agents.unreachable().clone() {
             let Some(agent) = self.agents.get(&id) else { continue };

@@ -23,8 +23,9 @@ use mezzo_types::{FrameworkId, IdMap};
 pub use framework::{CALL_TYPES, EVENT_TYPES, FrameworkCounts, OPERATION_TYPES};
 pub use operations::{OPERATION_STATES, OperationCounts};
 
-/// A counter that all clones of [`Statistics`] share. `Statistics` is cloned after every iteration of the event loop,
-/// and copying all counters each time, such as those of every framework, would be too slow.
+/// A counter that all clones of [`Statistics`] share. `Statistics` is cloned after every iteration
+/// of the event loop, and copying all counters each time, such as those of every framework, would
+/// be too slow.
 #[derive(Debug, Default)]
 pub struct Count(AtomicU64);
 
@@ -46,8 +47,9 @@ impl PartialEq for Count {
 
 impl Eq for Count {}
 
-/// Numbers of scheduler calls from one principal's frameworks. All clones of [`Statistics`] share these counters, so
-/// the clone made after each iteration of the event loop need not copy the map of principals.
+/// Numbers of scheduler calls from one principal's frameworks. All clones of [`Statistics`] share
+/// these counters, so the clone made after each iteration of the event loop need not copy the map
+/// of principals.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct MessageCounts {
     received: Count,
@@ -111,13 +113,15 @@ pub struct Statistics {
     pub containers_preempted: u64,
     pub agents_registered: u64,
     pub agents_reregistered: u64,
-    /// Agents queued to be marked unreachable. The next two fields count cancellations and completions.
+    /// Agents queued to be marked unreachable. The next two fields count cancellations and
+    /// completions.
     pub unreachable_scheduled: u64,
     pub unreachable_canceled: u64,
     pub unreachable_completed: u64,
     /// Number of times that an agent became suspect.
     pub suspicions: u64,
-    /// All agent removals. The next three fields split them into unreachable, unregistered and marked gone.
+    /// All agent removals. The next three fields split them into unreachable, unregistered and
+    /// marked gone.
     pub removals: u64,
     pub removals_unhealthy: u64,
     pub removals_unregistered: u64,
@@ -128,7 +132,8 @@ pub struct Statistics {
     pub updates_invalid: u64,
     pub acknowledgements_valid: u64,
     pub acknowledgements_invalid: u64,
-    /// Messages between frameworks and executors: `valid` if forwarded, `invalid` if dropped for lack of a recipient.
+    /// Messages between frameworks and executors: `valid` if forwarded, `invalid` if dropped for
+    /// lack of a recipient.
     pub messages_to_executors_valid: u64,
     pub messages_to_executors_invalid: u64,
     pub messages_of_executors_valid: u64,
@@ -142,20 +147,22 @@ pub struct Statistics {
     /// Resizes that the master refused without asking the agent.
     pub resizes_refused: u64,
     pub calls: u64,
-    /// Number of calls from known frameworks, indexed by the enum value of the call type. Rejected calls count too.
+    /// Number of calls from known frameworks, indexed by the enum value of the call type. Rejected
+    /// calls count too.
     pub calls_by_type: [u64; CALL_TYPES],
-    /// LAUNCH operations with tasks. `launches_empty` counts those without tasks, which act as declines.
+    /// LAUNCH operations with tasks. `launches_empty` counts those without tasks, which act as
+    /// declines.
     pub launches: u64,
     pub launches_empty: u64,
     /// SUBSCRIBE calls with a framework id.
     pub resubscribes: u64,
     pub agent_messages: AgentMessages,
-    /// Number of ended tasks by state, source and reason. Statuses without a reason are not counted. The map stays
-    /// small, because few combinations occur.
+    /// Number of ended tasks by state, source and reason. Statuses without a reason are not
+    /// counted. The map stays small, because few combinations occur.
     pub endings: Arc<BTreeMap<TaskEndCause, Arc<Count>>>,
     pub operations: Arc<OperationCounts>,
-    /// Counters of frameworks that subscribed to this leader. The counters of a completed framework are kept while the
-    /// API still lists that framework.
+    /// Counters of frameworks that subscribed to this leader. The counters of a completed framework
+    /// are kept while the API still lists that framework.
     pub frameworks: Arc<IdMap<FrameworkId, Arc<FrameworkCounts>>>,
     /// Call counters of each principal that has a known framework.
     pub messages: Arc<BTreeMap<String, Arc<MessageCounts>>>,
@@ -251,7 +258,8 @@ impl Statistics {
             FromAgent::OperationUpdate(_) => &mut counts.operation_update,
             FromAgent::ExecutorMessage(_) => &mut counts.executor_message,
             FromAgent::ExecutorExited(_) => &mut counts.executor_exited,
-            // These messages have no Mesos metric: Mesos does not count pongs, and lacks the other messages.
+            // These messages have no Mesos metric: Mesos does not count pongs, and lacks the other
+            // messages.
             FromAgent::Pong(_)
             | FromAgent::Heartbeat(_)
             | FromAgent::MachineShutdown(_)
@@ -263,7 +271,8 @@ impl Statistics {
         *count += 1;
     }
 
-    /// Counts a task that has ended or become unreachable. Call it only for the first status that reports this.
+    /// Counts a task that has ended or become unreachable. Call it only for the first status that
+    /// reports this.
     pub(crate) fn task_ended(&mut self, framework: &FrameworkId, status: &TaskStatus) {
         if mezzo_types::is_terminal(status.state())
             && let Some(framework) = self.framework(framework)
@@ -297,8 +306,8 @@ impl Statistics {
         }
     }
 
-    /// Counts a task state that the master reports to a framework but does not store, such as TASK_LOST for an
-    /// unreachable task.
+    /// Counts a task state that the master reports to a framework but does not store, such as
+    /// TASK_LOST for an unreachable task.
     pub(crate) fn task_reached(&mut self, state: mezzo_proto::v1::TaskState) {
         let slot = usize::try_from(state as i32).ok().and_then(|i| self.tasks_reached.get_mut(i));
         if let Some(slot) = slot {

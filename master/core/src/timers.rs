@@ -25,12 +25,13 @@ pub(crate) enum Timer {
     RegistryGc,
     /// The offer timeout expired.
     OfferTimeout(OfferId),
-    /// The period (`refuse_seconds`) during which the framework gets no new inverse offer for this agent has ended.
+    /// The period (`refuse_seconds`) during which the framework gets no new inverse offer for this
+    /// agent has ended.
     InverseOffer(AgentId, FrameworkId),
     /// The time for frameworks to move their tasks off a draining agent has expired.
     MoveDeadline(AgentId),
-    /// A rate limit (`--rate-limits`) allows the next framework call in its queue to run. The number is the index of
-    /// that rate limit.
+    /// A rate limit (`--rate-limits`) allows the next framework call in its queue to run. The
+    /// number is the index of that rate limit.
     Throttle(usize),
 }
 

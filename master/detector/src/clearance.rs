@@ -1,7 +1,7 @@
 //! Decides when DNS and frameworks may act on a suspicion.
 //!
-//! A new suspect is *held* until it is clear that the brake does not apply. It then affects DNS, and is *queued* until
-//! the rate limit allows its spares.
+//! A new suspect is *held* until it is clear that the brake does not apply. It then affects DNS,
+//! and is *queued* until the rate limit allows its spares.
 
 use std::collections::BTreeSet;
 use std::num::NonZeroU64;
@@ -13,11 +13,13 @@ use mezzo_types::{AgentId, Now};
 use crate::brake::Brake;
 use crate::schedule::Schedule;
 
-/// Number of agents per second for which spares may start. It bounds the harm of a false alarm that the brake misses.
+/// Number of agents per second for which spares may start. It bounds the harm of a false alarm that
+/// the brake misses.
 const SPARE_RATE: Rate = Rate { per_second: NonZeroU64::new(10).unwrap(), burst: 10 };
 const TOKEN_INTERVAL: Duration = Duration::from_millis(1000 / SPARE_RATE.per_second.get());
-/// Agents that go silent together are noticed a little apart. So a suspect is held until no agent has become overdue
-/// for this time, but no longer than this time. A lone suspect has spent this time in its probe.
+/// Agents that go silent together are noticed a little apart. So a suspect is held until no agent
+/// has become overdue for this time, but no longer than this time. A lone suspect has spent this
+/// time in its probe.
 const SETTLE_TIME: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]

@@ -37,7 +37,8 @@ pub struct Detector {
     leaving: BTreeSet<AgentId>,
     /// Number of `leaving` agents among the `silences`.
     silent_leaving_count: usize,
-    /// The time of the election and the silence after which the missing agents are overdue, until that has happened.
+    /// The time of the election and the silence after which the missing agents are overdue, until
+    /// that has happened.
     roll_call: Option<(Now, Duration)>,
     /// The times at which overdue agents become suspect even if their machines answer.
     deadlines: Schedule,
@@ -51,7 +52,8 @@ pub struct Detector {
 #[derive(Debug, Default)]
 struct Agent {
     contact: AgentContact,
-    /// True if a probe has reached the machine since the agent registered. Otherwise a failed probe proves nothing.
+    /// True if a probe has reached the machine since the agent registered. Otherwise a failed probe
+    /// proves nothing.
     answers_probes: bool,
 }
 
@@ -63,7 +65,8 @@ struct Silence {
 }
 
 impl Detector {
-    /// Creates the detector of a leader that was elected `now`, and expects the `recovered` agents to register.
+    /// Creates the detector of a leader that was elected `now`, and expects the `recovered` agents
+    /// to register.
     pub fn new(now: Now, recovered: impl IntoIterator<Item = (AgentId, AgentContact)>) -> Self {
         let agents =
             IdMap::from_iter(recovered.into_iter().map(|(id, contact)| {
@@ -73,7 +76,8 @@ impl Detector {
         Self { agents, roll_call: Some((now, silence)), ..Self::default() }
     }
 
-    /// Follows the core's record of an agent. `contact` is `None` if the agent is unreachable or removed.
+    /// Follows the core's record of an agent. `contact` is `None` if the agent is unreachable or
+    /// removed.
     pub fn agent_changed(&mut self, now: Now, id: &AgentId, contact: Option<AgentContact>) {
         let Some(contact) = contact else {
             self.end_silence(id);
@@ -98,7 +102,8 @@ impl Detector {
         self.advance(now);
     }
 
-    /// Notes whether an agent is being drained or has announced a shutdown. The brake ignores such agents.
+    /// Notes whether an agent is being drained or has announced a shutdown. The brake ignores such
+    /// agents.
     pub fn set_leaving(&mut self, now: Now, id: &AgentId, is_leaving: bool) {
         let silent_count = usize::from(self.silences.contains_key(id));
         if is_leaving && self.agents.contains_key(id) && self.leaving.insert(id.clone()) {

@@ -6,9 +6,9 @@
 //! answering ──────────────────────▶ overdue ───────────────▶ suspect ──────────────▶ spares allowed
 //! ```
 //!
-//! Only a message from the agent leads back. The shell exchanges the heartbeats, runs the probes, and passes the
-//! detector's findings to the master's core. A detector lives for one term, so a timer of an earlier leadership cannot
-//! accuse an agent.
+//! Only a message from the agent leads back. The shell exchanges the heartbeats, runs the probes,
+//! and passes the detector's findings to the master's core. A detector lives for one term, so a
+//! timer of an earlier leadership cannot accuse an agent.
 //!
 //! | module | contents |
 //! |---|---|

@@ -29,10 +29,12 @@ pub enum Verdict {
     Unknown,
 }
 
-/// The probes of all agents. An agent has at most one probe that is planned, or whose result counts.
+/// The probes of all agents. An agent has at most one probe that is planned, or whose result
+/// counts.
 #[derive(Debug, Default)]
 pub(crate) struct Probes {
-    /// Probes of silent agents. They go first, because all agents need a port check after an election.
+    /// Probes of silent agents. They go first, because all agents need a port check after an
+    /// election.
     pub(crate) of_silent: Schedule,
     /// Probes that find out whether a connected agent can be probed at all.
     pub(crate) port_checks: Schedule,

@@ -123,7 +123,8 @@ impl World {
         Some(self.suspects.get(&id(agent))?.cause)
     }
 
-    /// Returns the numbers of all suspects, of those that affect DNS, and of those that may get spares.
+    /// Returns the numbers of all suspects, of those that affect DNS, and of those that may get
+    /// spares.
     fn counts(&self) -> [usize; 3] {
         let in_dns = self.suspects.values().filter(|suspicion| suspicion.affects_dns);
         let spared = self.suspects.values().filter(|suspicion| suspicion.spares_allowed);

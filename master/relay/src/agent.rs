@@ -1,6 +1,6 @@
-//! Requests and streams to an agent. The relay does not decode gRPC messages, so it carries every method of the agent's
-//! public services, with streams in both directions. The HTTP server accepts a stream of requests only for methods
-//! that are named `Connect`.
+//! Requests and streams to an agent. The relay does not decode gRPC messages, so it carries every
+//! method of the agent's public services, with streams in both directions. The HTTP server accepts
+//! a stream of requests only for methods that are named `Connect`.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -57,10 +57,12 @@ const ACTIONS: [Action; 26] = [
     Action::WaitStandaloneContainers,
 ];
 
-/// The only metadata of an agent that reaches the caller. Other keys, such as `mezzo-leader`, speak for the master.
+/// The only metadata of an agent that reaches the caller. Other keys, such as `mezzo-leader`, speak
+/// for the master.
 const STATUS_HEADERS: [&str; 2] = ["grpc-status", "grpc-message"];
 
-/// A transport for the generated gRPC clients. It connects for each call, and reports an absent agent as `UNAVAILABLE`.
+/// A transport for the generated gRPC clients. It connects for each call, and reports an absent
+/// agent as `UNAVAILABLE`.
 pub(crate) type AgentChannel =
     BoxCloneSyncService<Request<tonic::body::Body>, Response, Infallible>;
 
@@ -126,7 +128,8 @@ impl Relay {
     }
 }
 
-/// Accepts only `POST /SERVICE/METHOD`. An agent can announce the address of a web server, which would resolve `..`.
+/// Accepts only `POST /SERVICE/METHOD`. An agent can announce the address of a web server, which
+/// would resolve `..`.
 fn is_grpc_call(request: &Request) -> bool {
     let is_name =
         |name: &str| !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric());
@@ -136,8 +139,9 @@ fn is_grpc_call(request: &Request) -> bool {
         && names.is_some_and(|(service, method)| service.split('.').all(is_name) && is_name(method))
 }
 
-/// Runs the tasks of one connection until the token is cancelled. Dropping a response does not end its call while the
-/// agent leaves the request unread, as it does for a command that ignores its input.
+/// Runs the tasks of one connection until the token is cancelled. Dropping a response does not end
+/// its call while the agent leaves the request unread, as it does for a command that ignores its
+/// input.
 #[derive(Clone)]
 struct ConnectionTasks(CancellationToken);
 
@@ -163,7 +167,8 @@ async fn connect(
     Ok(identity.wrap(identity.connect(endpoint).await?))
 }
 
-/// Filters the trailers of a gRPC response. A broken connection becomes `UNAVAILABLE`, after which clients resume.
+/// Filters the trailers of a gRPC response. A broken connection becomes `UNAVAILABLE`, after which
+/// clients resume.
 fn with_status(body: Body) -> Body {
     if body.is_end_stream() {
         return body;

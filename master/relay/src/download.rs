@@ -1,4 +1,5 @@
-//! Downloads of sandbox files: `GET /ui/api/agents/ID/download?framework=…&task=…&path=…[&rotated=true]`.
+//! Downloads of sandbox files: `GET
+//! /ui/api/agents/ID/download?framework=…&task=…&path=…[&rotated=true]`.
 
 use axum::body::Body;
 use axum::response::Response;
@@ -29,7 +30,8 @@ pub(crate) async fn download(
     };
     let disposition = HeaderValue::try_from(attachment(&file.path)).map_err(http::Error::from)?;
     let chunks = OperatorClient::new(agent).read_file(file).await?.into_inner();
-    // A log may begin at any offset. A later gap aborts the response, so the browser shows the download as failed.
+    // A log may begin at any offset. A later gap aborts the response, so the browser shows the
+    // download as failed.
     let mut next_offset = None;
     let data = chunks.map(move |chunk| {
         let FileChunk { offset, data, .. } = chunk?;

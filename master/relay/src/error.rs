@@ -72,7 +72,8 @@ impl RelayError {
         Self::Unreadable(cause.into())
     }
 
-    /// Returns the HTTP status. It is 401 only if a new login helps, and 503 if a later attempt may succeed.
+    /// Returns the HTTP status. It is 401 only if a new login helps, and 503 if a later attempt may
+    /// succeed.
     pub fn status(&self) -> StatusCode {
         match self {
             Self::SessionEnded | Self::TicketInvalid => StatusCode::UNAUTHORIZED,

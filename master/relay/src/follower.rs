@@ -1,4 +1,5 @@
-//! Forwards the requests and WebSockets of browsers from a follower to the leader, which authenticates them.
+//! Forwards the requests and WebSockets of browsers from a follower to the leader, which
+//! authenticates them.
 
 use axum::body::Body;
 use axum::extract::Request;
@@ -19,9 +20,11 @@ use crate::error::Cause;
 use crate::slots::{Slot, Slots};
 use crate::{RelayError, upstream};
 
-/// Header with the principal of the caller's certificate, in Base64. It counts only beside a master's certificate.
+/// Header with the principal of the caller's certificate, in Base64. It counts only beside a
+/// master's certificate.
 const PRINCIPAL_HEADER: &str = "mezzo-certificate-principal";
-/// Header of every forwarded request. It is `false` for an untrusted user of the follower's machine, such as a task.
+/// Header of every forwarded request. It is `false` for an untrusted user of the follower's
+/// machine, such as a task.
 const TRUSTED_HEADER: &str = "mezzo-trusted-user";
 /// Header of a request that was [`Confidential`] on its way to the follower.
 const CONFIDENTIAL_HEADER: &str = "mezzo-confidential";
@@ -41,7 +44,8 @@ const FORWARDED_HEADERS: [&str; 12] = [
     "upgrade",
 ];
 
-/// Name under which the HTTP server accounts for connections that the leader accepted. It grants no permission.
+/// Name under which the HTTP server accounts for connections that the leader accepted. It grants no
+/// permission.
 const FORWARDED: &str = "(forwarded)";
 
 /// Forwards requests to the leader. Cheap to clone.
@@ -66,7 +70,8 @@ impl Follower {
         Self { identity: identity.with_auth_header(AuthHeader::default()), slots: Slots::new() }
     }
 
-    /// Connects to the `host:port` of `leader`, for the request with these `extensions`. Cancel-safe.
+    /// Connects to the `host:port` of `leader`, for the request with these `extensions`.
+    /// Cancel-safe.
     ///
     /// # Errors
     /// The leader is unreachable, or the caller has too many open requests.
@@ -92,7 +97,8 @@ impl Follower {
         }
     }
 
-    /// Forwards `request`. The exchange ends when `replaced` resolves, because a frozen leader closes no connection.
+    /// Forwards `request`. The exchange ends when `replaced` resolves, because a frozen leader
+    /// closes no connection.
     ///
     /// # Errors
     /// The connection broke, or the leader was replaced.
@@ -133,8 +139,8 @@ impl Follower {
         Ok(response)
     }
 
-    /// Takes the privileges of the forwarding master from a forwarded request, and gives it those of its original
-    /// sender. Returns whether the request was forwarded.
+    /// Takes the privileges of the forwarding master from a forwarded request, and gives it those
+    /// of its original sender. Returns whether the request was forwarded.
     pub fn restore_sender(request: &mut Request) -> bool {
         let Some(is_trusted) = request.headers_mut().remove(TRUSTED_HEADER) else { return false };
         if is_trusted != "true" {

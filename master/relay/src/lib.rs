@@ -5,9 +5,10 @@
 //! mezzo ─────────────────▶        ──▶ app scheduler   with the scheduler's own token and the caller's name
 //! ```
 //!
-//! The leader authenticates the caller, and the destination authorizes the request. The destination receives neither
-//! the caller's nor the master's credentials. Each request has its own connection and both bodies are streamed, so a
-//! slow reader slows only its own request. `docs/security/web.md` explains the threats.
+//! The leader authenticates the caller, and the destination authorizes the request. The destination
+//! receives neither the caller's nor the master's credentials. Each request has its own connection
+//! and both bodies are streamed, so a slow reader slows only its own request.
+//! `docs/security/web.md` explains the threats.
 //!
 //! | Module | Contents |
 //! |---|---|

@@ -1,8 +1,9 @@
 //! Logins, login links and logouts.
 //!
-//! A session's secret has two halves. Scripts cannot read the *cookie*. But a browser sends cookies to every port of a
-//! host, including the ports of tasks, so each request also needs the *key*. The page keeps the key in `localStorage`,
-//! which is separate for each port, and sends it as a query parameter, because links and WebSockets cannot set headers.
+//! A session's secret has two halves. Scripts cannot read the *cookie*. But a browser sends cookies
+//! to every port of a host, including the ports of tasks, so each request also needs the *key*. The
+//! page keeps the key in `localStorage`, which is separate for each port, and sends it as a query
+//! parameter, because links and WebSockets cannot set headers.
 
 use axum::response::{IntoResponse, Response};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
@@ -27,8 +28,8 @@ const TICKET_SECS: u64 = 300;
 /// Name of the query parameter with the session's key.
 pub(crate) const KEY: &str = "key";
 
-/// Resolves when the session of the request with these extensions ends, or its master stops leading. Never resolves
-/// for a request without a session.
+/// Resolves when the session of the request with these extensions ends, or its master stops
+/// leading. Never resolves for a request without a session.
 pub fn session_end(extensions: &Extensions) -> impl Future<Output = ()> + Send + use<> {
     let session = extensions.get::<Entry>().cloned();
     async move {
@@ -81,7 +82,8 @@ impl Secret {
     }
 }
 
-/// Names the cookie after 16 bits of the key, so that masters on different ports of a host keep their own cookies.
+/// Names the cookie after 16 bits of the key, so that masters on different ports of a host keep
+/// their own cookies.
 fn cookie_name(key: Uuid) -> String {
     format!("mezzo-session-{:04x}", key.as_fields().1)
 }
@@ -173,7 +175,8 @@ fn login_of(head: &Parts) -> Option<Login> {
     Some(Login { principal, expires, issued_ms: IssuedAt::now() })
 }
 
-/// Returns the `exp` of the request's JWT. It needs no second verification, because it can only shorten the session.
+/// Returns the `exp` of the request's JWT. It needs no second verification, because it can only
+/// shorten the session.
 fn token_expiry(headers: &HeaderMap) -> Option<u64> {
     let token = headers.get(AUTHORIZATION)?.to_str().ok()?.strip_prefix("Bearer ")?;
     let claims = BASE64_URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;

@@ -1,5 +1,5 @@
-//! The methods of the page's WebSocket that agents and the app scheduler answer. `web/src/api/protocol.ts` lists the
-//! types of their parameters and replies.
+//! The methods of the page's WebSocket that agents and the app scheduler answer.
+//! `web/src/api/protocol.ts` lists the types of their parameters and replies.
 
 mod agent;
 mod files;
@@ -46,8 +46,9 @@ struct TaskRef {
 }
 
 impl Relay {
-    /// Returns the replies to a method as JSON texts, or `None` for an unknown method. The next reply is fetched only when it
-    /// is polled. Responses count against the memory of the connection whose request has the extensions `connection`.
+    /// Returns the replies to a method as JSON texts, or `None` for an unknown method. The next
+    /// reply is fetched only when it is polled. Responses count against the memory of the
+    /// connection whose request has the extensions `connection`.
     pub fn open(
         &self,
         caller: &Caller,

@@ -1,4 +1,5 @@
-//! Routes requests on the leader. [`Relay::admit`] runs before the master's authentication, and [`Relay::answer`] after it.
+//! Routes requests on the leader. [`Relay::admit`] runs before the master's authentication, and
+//! [`Relay::answer`] after it.
 
 use std::sync::Arc;
 
@@ -28,7 +29,8 @@ const COMMON_SERVICE: &str = "/mezzo.v1.Plugins/";
 #[derive(Debug, Clone)]
 pub struct Relay {
     pub(crate) cluster: Arc<dyn Cluster>,
-    /// The master's trusted CAs. The relay holds neither the master's credential nor its certificate.
+    /// The master's trusted CAs. The relay holds neither the master's credential nor its
+    /// certificate.
     pub(crate) anonymous: Identity,
     /// The address at which browsers reach the web interface, if the operator has set it.
     pub(crate) web_url: Option<String>,
@@ -39,8 +41,8 @@ pub struct Relay {
 }
 
 impl Relay {
-    /// Creates a relay for the master with this `identity`, which accepts these `credentials`. `mezzo ui` prints
-    /// links to `web_url`.
+    /// Creates a relay for the master with this `identity`, which accepts these `credentials`.
+    /// `mezzo ui` prints links to `web_url`.
     pub fn new(
         cluster: Arc<dyn Cluster>,
         identity: &Identity,
@@ -60,7 +62,8 @@ impl Relay {
         }
     }
 
-    /// Ends the streams of all sessions. Call it when the leadership ends, because a follower does not see logouts.
+    /// Ends the streams of all sessions. Call it when the leadership ends, because a follower does
+    /// not see logouts.
     pub fn close(&self) {
         self.term.cancel();
     }
@@ -69,7 +72,8 @@ impl Relay {
     pub async fn admit(&self, request: Request, next: Next) -> Response {
         let headers = [(CACHE_CONTROL, "no-store"), (X_CONTENT_TYPE_OPTIONS, "nosniff")];
         let mut response = (headers, self.authenticate(request, next).await).into_response();
-        // The page has a login form. After its own prompt, a browser would keep the password beyond the logout.
+        // The page has a login form. After its own prompt, a browser would keep the password beyond
+        // the logout.
         response.headers_mut().remove(WWW_AUTHENTICATE);
         response
     }
@@ -105,8 +109,8 @@ impl Relay {
             || path.starts_with(AGENT_SERVICES)
     }
 
-    /// Relays an authenticated call of a service that the master has too, if the call names an agent. Passes all other
-    /// requests to `next`.
+    /// Relays an authenticated call of a service that the master has too, if the call names an
+    /// agent. Passes all other requests to `next`.
     pub async fn divert(self, request: Request, next: Next) -> Response {
         let is_common = request.uri().path().starts_with(COMMON_SERVICE);
         let agent = request.headers().get(AGENT_HEADER).filter(|_| is_common).cloned();

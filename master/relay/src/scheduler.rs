@@ -1,12 +1,14 @@
 //! Finds and calls the app scheduler or the service scheduler.
 //!
-//! Any framework can call itself `marathon` and announce any `webui_url`. The server at that URL gets a caller's request
-//! only if it passes two checks:
+//! Any framework can call itself `marathon` and announce any `webui_url`. The server at that URL
+//! gets a caller's request only if it passes two checks:
 //!
-//! 1. It may be the scheduler: it has the scheduler's certificate. Without TLS, a trusted user runs it on this machine,
-//!    or its framework has authenticated as `marathon`, or the caller is anonymous and so has no privileges to lose.
-//! 2. It is that framework's server: it answers a fixed request, which carries the token that the framework has stored
-//!    on the masters, as only the leading scheduler does. A framework thus cannot point the relay at another service.
+//! 1. It may be the scheduler: it has the scheduler's certificate. Without TLS, a trusted user runs
+//!    it on this machine, or its framework has authenticated as `marathon`, or the caller is
+//!    anonymous and so has no privileges to lose.
+//! 2. It is that framework's server: it answers a fixed request, which carries the token that the
+//!    framework has stored on the masters, as only the leading scheduler does. A framework thus
+//!    cannot point the relay at another service.
 
 use std::time::Duration;
 
@@ -64,7 +66,8 @@ struct Connection {
 }
 
 impl Relay {
-    /// Sends a request to a scheduler with the permissions of `caller`. The response is safe to pass to a browser.
+    /// Sends a request to a scheduler with the permissions of `caller`. The response is safe to
+    /// pass to a browser.
     ///
     /// # Errors
     /// The path belongs to no scheduler, or no trusted scheduler answers.
@@ -94,7 +97,8 @@ impl Relay {
         caller: &Caller,
     ) -> Result<Connection, RelayError> {
         let mut candidates = self.cluster.frameworks(kind.name);
-        // The sort is stable, so a framework cannot displace an older scheduler unless it has proved the scheduler's principal.
+        // The sort is stable, so a framework cannot displace an older scheduler unless it has
+        // proved the scheduler's principal.
         candidates.sort_by_key(|framework| framework.principal.as_deref() != Some(kind.name));
         candidates.truncate(CANDIDATES_MAX);
         let mut first_error = None;
@@ -115,8 +119,9 @@ impl Relay {
     ) -> Result<Connection, RelayError> {
         let url: Uri = framework.webui_url.parse().map_err(|_| RelayError::NoScheduler(kind))?;
         let address = url.authority().ok_or(RelayError::NoScheduler(kind))?.to_string();
-        // The token lets its holder act as any principal, so it goes only to the address that is stored with it. The URL
-        // may be that of an impostor, or of a dead leader whose port a task has taken.
+        // The token lets its holder act as any principal, so it goes only to the address that is
+        // stored with it. The URL may be that of an impostor, or of a dead leader whose port a task
+        // has taken.
         let stored = self
             .stored_leader(kind, framework)
             .await?
@@ -133,13 +138,15 @@ impl Relay {
         }
     }
 
-    /// Returns the framework's record of its leader, and the authenticated principal that stored it.
+    /// Returns the framework's record of its leader, and the authenticated principal that stored
+    /// it.
     async fn stored_leader<'a>(
         &self,
         kind: &SchedulerKind,
         framework: &'a Registration,
     ) -> Result<Option<(Option<&'a str>, SchedulerLeader)>, RelayError> {
-        // After authentication is turned off, a framework keeps its principal but stores its state anonymously.
+        // After authentication is turned off, a framework keeps its principal but stores its state
+        // anonymously.
         for owner in [framework.principal.as_deref(), None] {
             let get = call::Call::Get(Get { key: SchedulerLeader::KEY.to_owned() });
             let call = Call { namespace: kind.name.to_owned(), epoch: 0, call: Some(get) };

@@ -1,7 +1,8 @@
 //! The table of sessions and of tickets, which are the secrets of login links.
 //!
-//! The table is replicated in the masters' key-value store, so logins and logouts survive a change of leader. The store
-//! holds only digests of the secrets, so a backup does not let its reader log in.
+//! The table is replicated in the masters' key-value store, so logins and logouts survive a change
+//! of leader. The store holds only digests of the secrets, so a backup does not let its reader log
+//! in.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -46,9 +47,11 @@ pub(crate) struct Login {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Entry {
     pub(crate) login: Login,
-    /// The time until which the secret is accepted. A ticket expires before the login that it grants.
+    /// The time until which the secret is accepted. A ticket expires before the login that it
+    /// grants.
     valid_until: u64,
-    /// Ties the entry to the principal's password, so that changing or removing the password ends it.
+    /// Ties the entry to the principal's password, so that changing or removing the password ends
+    /// it.
     seal: String,
     #[serde(skip)]
     ended: CancellationToken,
@@ -111,7 +114,8 @@ impl Sessions {
         self.write(changes).await
     }
 
-    /// Removes an entry, and returns its login if it was valid. Of concurrent calls, only one gets the login.
+    /// Removes an entry, and returns its login if it was valid. Of concurrent calls, only one gets
+    /// the login.
     pub(crate) async fn take(&self, secret: &str) -> Result<Option<Login>, RelayError> {
         let Some((key, entry)) = self.table().await?.remove_entry(&digest(secret, &[])) else {
             return Ok(None);
@@ -154,7 +158,8 @@ impl Sessions {
         }
     }
 
-    /// Writes in a separate task, so that the store follows the table even if the caller disconnects.
+    /// Writes in a separate task, so that the store follows the table even if the caller
+    /// disconnects.
     async fn write(&self, changes: Vec<Change>) -> Result<(), RelayError> {
         let call = in_namespace(call::Call::Write(Write { changes, ..Write::default() }));
         let cluster = Arc::clone(&self.cluster);

@@ -21,7 +21,8 @@ pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Bytes of an agent's response that the master reads ahead of the caller.
 pub(crate) const BUFFER_BYTES: u32 = 128 << 10;
 
-/// Runs `attempt` with a timeout. While the cluster migrates to TLS, repeats a failed attempt without TLS.
+/// Runs `attempt` with a timeout. While the cluster migrates to TLS, repeats a failed attempt
+/// without TLS.
 pub(crate) async fn connect<T, F: Future<Output = Result<T, Cause>>>(
     identity: &Identity,
     attempt: impl Fn(Identity) -> F,
@@ -41,7 +42,8 @@ pub(crate) fn only(headers: &HeaderMap, names: &[&str]) -> HeaderMap {
     kept.map(|(name, value)| (name.clone(), value.clone())).collect()
 }
 
-/// Returns a request with the method, path, query and body of `request`, and only the named headers.
+/// Returns a request with the method, path, query and body of `request`, and only the named
+/// headers.
 pub(crate) fn stripped(request: Request, names: &[&str]) -> Request {
     let (head, body) = request.into_parts();
     let mut request = Request::new(body);
@@ -51,8 +53,8 @@ pub(crate) fn stripped(request: Request, names: &[&str]) -> Request {
     request
 }
 
-/// Makes an untrusted response safe to serve from the master's origin: it cannot run scripts, set cookies, redirect the
-/// browser or ask for a password.
+/// Makes an untrusted response safe to serve from the master's origin: it cannot run scripts, set
+/// cookies, redirect the browser or ask for a password.
 pub(crate) fn inert(response: Response) -> Response {
     let (head, body) = response.into_parts();
     let claimed = head.headers.get(CONTENT_TYPE).map_or(&[][..], HeaderValue::as_bytes);
@@ -83,7 +85,8 @@ pub(crate) fn holding(body: Body, guard: impl Send + 'static) -> Body {
     }))
 }
 
-/// Returns a body that fails when `end` resolves, so that the reader does not take a partial file for a whole file.
+/// Returns a body that fails when `end` resolves, so that the reader does not take a partial file
+/// for a whole file.
 pub(crate) fn until(mut body: Body, end: impl Future<Output = ()> + Send + 'static) -> Body {
     if body.is_end_stream() {
         return body;

@@ -24,8 +24,8 @@ use crate::{KeyError, Secrets};
 pub(crate) const PAGE_VERSIONS: usize = 1024;
 
 impl Secrets {
-    /// Authorizes and executes a call. Changes, reads of certificates and refusals go to the audit log.
-    /// `is_confidential` says that the call arrived over TLS or loopback.
+    /// Authorizes and executes a call. Changes, reads of certificates and refusals go to the audit
+    /// log. `is_confidential` says that the call arrived over TLS or loopback.
     ///
     /// # Errors
     /// The call is refused and has changed no secret, or this master no longer leads.
@@ -94,7 +94,8 @@ impl Secrets {
             {
                 return Ok(Stored { version: current.version, changed: false });
             }
-            // Apps always receive the current endpoint of a service, so earlier versions would only pile up.
+            // Apps always receive the current endpoint of a service, so earlier versions would only
+            // pile up.
             if name.service().is_some() {
                 changes.extend(
                     contents.catalog.matching(&role, &name).iter().cloned().map(Change::Delete),

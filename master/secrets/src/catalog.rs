@@ -1,7 +1,8 @@
 //! The names and versions of all roles, and their limits.
 //!
-//! Apps pin versions, so a number must never get another value. When the highest version of a name is removed, a
-//! *tombstone* keeps its number. A top-level role with too many tombstones gets a *floor* for all its names instead.
+//! Apps pin versions, so a number must never get another value. When the highest version of a name
+//! is removed, a *tombstone* keeps its number. A top-level role with too many tombstones gets a
+//! *floor* for all its names instead.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;

@@ -12,7 +12,8 @@ use crate::error::SecretError;
 const KEY_LABELS: [&str; 3] = ["PRIVATE KEY", "EC PRIVATE KEY", "RSA PRIVATE KEY"];
 
 impl Secrets {
-    /// A caller is anonymous only if frameworks need no credentials, and can then read the value through a task.
+    /// A caller is anonymous only if frameworks need no credentials, and can then read the value
+    /// through a task.
     pub(crate) fn read_certificate(
         &self,
         caller: &Caller,
@@ -41,7 +42,8 @@ impl Secrets {
     }
 }
 
-/// Returns the certificates and the only private key in `text`. All other content stays on the master.
+/// Returns the certificates and the only private key in `text`. All other content stays on the
+/// master.
 fn chain_and_key(text: &str) -> Option<String> {
     let mut chain = String::new();
     let mut keys = Vec::new();

@@ -1,4 +1,5 @@
-//! Authenticated encryption with AES-256-GCM. A ciphertext is a random nonce, the encrypted bytes and the tag.
+//! Authenticated encryption with AES-256-GCM. A ciphertext is a random nonce, the encrypted bytes
+//! and the tag.
 
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::error::Unspecified;

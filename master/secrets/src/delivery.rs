@@ -12,8 +12,8 @@ use crate::Secrets;
 use crate::launch::Launch;
 use crate::services::is_app_scheduler;
 
-/// Bytes of values for one top-level role and agent. The limits of the agent's queue count only the references, so
-/// small tasks with large values could otherwise delay the messages of other roles.
+/// Bytes of values for one top-level role and agent. The limits of the agent's queue count only the
+/// references, so small tasks with large values could otherwise delay the messages of other roles.
 pub(crate) const RATE: Rate =
     Rate { per_second: NonZeroU64::new(8 << 20).unwrap(), burst: 64 << 20 };
 
@@ -33,8 +33,8 @@ impl Delivery {
         Self { secrets, is_confidential, started: Instant::now(), buckets: BTreeMap::new() }
     }
 
-    /// Replaces the references of a launch by values. A name that the store lacks is left to the agent. After a
-    /// failure, the launch carries the reason and no stored value.
+    /// Replaces the references of a launch by values. A name that the store lacks is left to the
+    /// agent. After a failure, the launch carries the reason and no stored value.
     pub fn insert_values(&mut self, message: &mut Message) {
         let now_ns = u64::try_from(self.started.elapsed().as_nanos()).unwrap_or(u64::MAX);
         self.insert_values_at(now_ns, message);

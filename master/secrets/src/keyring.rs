@@ -1,7 +1,7 @@
 //! The data keys. A stored value begins with the id of its key.
 //!
-//! A cluster has one data key, and gets another after each lost master key. No data key is ever overwritten, so a
-//! master key that turns up again still opens its values.
+//! A cluster has one data key, and gets another after each lost master key. No data key is ever
+//! overwritten, so a master key that turns up again still opens its values.
 
 use std::collections::BTreeMap;
 

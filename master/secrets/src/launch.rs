@@ -1,4 +1,5 @@
-//! Inserts values and registry logins into launches. The role is that of the allocation, which the core has checked.
+//! Inserts values and registry logins into launches. The role is that of the allocation, which the
+//! core has checked.
 
 use bytes::Bytes;
 use mezzo_access::may_log_refusal;
@@ -18,7 +19,8 @@ use crate::store::Contents;
 
 /// Maximum size of the values in one launch. A short reference can expand to a large value.
 pub(crate) const LAUNCH_BYTES_MAX: usize = 2 << 20;
-/// Size that each value adds towards [`LAUNCH_BYTES_MAX`], so that the number of decryptions is limited too.
+/// Size that each value adds towards [`LAUNCH_BYTES_MAX`], so that the number of decryptions is
+/// limited too.
 const VALUE_OVERHEAD_BYTES: usize = 256;
 
 pub(crate) struct Launch<'a> {
@@ -51,7 +53,8 @@ impl Launch<'_> {
         Ok(())
     }
 
-    /// A running executor has its values, so its next task must not fail if they were removed from the store.
+    /// A running executor has its values, so its next task must not fail if they were removed from
+    /// the store.
     fn filled_task(
         &mut self,
         encoded: &Bytes,
@@ -103,8 +106,8 @@ impl Launch<'_> {
         if name.service().is_none() {
             return self.value(&name);
         }
-        // The app scheduler passes the endpoint as the key only if it has checked the author's permission. Its earlier
-        // versions pass any name, but never a key.
+        // The app scheduler passes the endpoint as the key only if it has checked the author's
+        // permission. Its earlier versions pass any name, but never a key.
         if !self.is_app || reference.key().is_empty() {
             return Err(SecretError::NotAnApp(name));
         }
@@ -132,7 +135,8 @@ impl Launch<'_> {
         Ok(())
     }
 
-    /// The task did not ask for the login, and its image may be public. So an unusable login fails at most the pull.
+    /// The task did not ask for the login, and its image may be public. So an unusable login fails
+    /// at most the pull.
     fn login(&mut self, name: &SecretName) -> Result<Option<Value>, SecretError> {
         match self.value(name) {
             Err(error @ (SecretError::Unreadable { .. } | SecretError::PlaintextLink(_))) => {

@@ -1,8 +1,9 @@
 //! The leading master's store of secrets.
 //!
-//! Values are encrypted with a *data key*, and kept in a reserved namespace of the masters' key-value store. The data
-//! key is kept there too, wrapped with the [`MasterKey`] from a file on each master. The master's core never sees a
-//! value: [`Delivery`] replaces references just before a launch leaves for its agent.
+//! Values are encrypted with a *data key*, and kept in a reserved namespace of the masters'
+//! key-value store. The data key is kept there too, wrapped with the [`MasterKey`] from a file on
+//! each master. The master's core never sees a value: [`Delivery`] replaces references just before
+//! a launch leaves for its agent.
 //!
 //! | module | contents |
 //! |---|---|

@@ -33,7 +33,8 @@ pub enum KeyFileError {
 }
 
 impl MasterKey {
-    /// Derives the key from a file. White space does not count, so a copy with other line ends yields the same key.
+    /// Derives the key from a file. White space does not count, so a copy with other line ends
+    /// yields the same key.
     ///
     /// # Errors
     /// The file is unreadable or too short.

@@ -108,7 +108,8 @@ impl Secrets {
         self.contents().keyring.check()
     }
 
-    /// Creates the data key before the first encryption. A cluster without secrets thus never depends on a key file.
+    /// Creates the data key before the first encryption. A cluster without secrets thus never
+    /// depends on a key file.
     pub(crate) async fn prepare_key(&self) -> Result<(), Refusal> {
         self.check_key()?;
         if !self.contents().keyring.is_empty() {
@@ -123,8 +124,8 @@ impl Secrets {
         .await
     }
 
-    /// Commits the changes that `plan` collects, and then applies them. A task thus never receives a version that a
-    /// failover could undo.
+    /// Commits the changes that `plan` collects, and then applies them. A task thus never receives
+    /// a version that a failover could undo.
     pub(crate) async fn commit<T>(
         &self,
         plan: impl FnOnce(&Contents, &mut Vec<Change>) -> Result<T, Refusal>,

@@ -49,7 +49,8 @@ impl Masters {
         Arc::new(Self { state: Mutex::new(state) })
     }
 
-    /// Begins the term of a master whose key file repeats `key`. An empty text stands for a master without a key.
+    /// Begins the term of a master whose key file repeats `key`. An empty text stands for a master
+    /// without a key.
     fn lead(self: &Arc<Self>, key: &str) -> Secrets {
         let key = MasterKey::derive(key.repeat(32).into_bytes());
         Secrets::load(self.clone(), key, &self.state.lock(), &Metrics::new())

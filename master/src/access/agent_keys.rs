@@ -1,8 +1,8 @@
 //! Signing keys that the leading master shares with connected agents.
 //!
-//! The leader issues tokens with which clients call an agent, and signs them with that agent's key. Each registration
-//! gets a new key. Another machine that registers under the agent's id therefore cannot learn a key that the real agent
-//! accepts.
+//! The leader issues tokens with which clients call an agent, and signs them with that agent's key.
+//! Each registration gets a new key. Another machine that registers under the agent's id therefore
+//! cannot learn a key that the real agent accepts.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -19,8 +19,8 @@ pub(crate) struct AgentKeys {
 }
 
 impl AgentKeys {
-    /// Generates a new token signing key for the agent, and puts it into the `Registered` message. The master signs
-    /// tokens for that agent with the key until the returned guard is dropped.
+    /// Generates a new token signing key for the agent, and puts it into the `Registered` message.
+    /// The master signs tokens for that agent with the key until the returned guard is dropped.
     pub(crate) fn share(&self, registered: &mut Registered) -> Option<SharedKey> {
         // Use two random UUIDs as the secret. Each has 122 random bits.
         let secret = [Uuid::new_v4().into_bytes(), Uuid::new_v4().into_bytes()].concat();
@@ -52,7 +52,8 @@ pub(crate) struct SharedKey {
 impl Drop for SharedKey {
     fn drop(&mut self) {
         let mut connected = self.keys.connected.lock();
-        // Remove only this guard's key: the agent may have reregistered over another connection and got a new key.
+        // Remove only this guard's key: the agent may have reregistered over another connection and
+        // got a new key.
         if connected.get(&self.agent_id) == Some(&self.key) {
             connected.remove(&self.agent_id);
         }

@@ -1,9 +1,10 @@
 //! Restricts backups and membership changes by unauthenticated callers to trusted local users.
 //!
-//! Tasks on a master's machine can reach the master's port. With a backup, a task could impersonate the master. By
-//! joining as a master, a task would get the same data and could become the leader. Among local users, therefore, only
-//! root and the master's own user may take a backup or join. A remote caller may join the cluster if the network is
-//! trusted (`--insecure`), but may not take a backup.
+//! Tasks on a master's machine can reach the master's port. With a backup, a task could impersonate
+//! the master. By joining as a master, a task would get the same data and could become the leader.
+//! Among local users, therefore, only root and the master's own user may take a backup or join. A
+//! remote caller may join the cluster if the network is trusted (`--insecure`), but may not take a
+//! backup.
 
 use axum::Router;
 use axum::extract::Request;
@@ -36,8 +37,8 @@ impl RequestKind {
         }
     }
 
-    /// Accepts a trusted local user. Also accepts a caller on another machine, unless it asks for a backup. Refuses all
-    /// other callers.
+    /// Accepts a trusted local user. Also accepts a caller on another machine, unless it asks for a
+    /// backup. Refuses all other callers.
     fn check(self, caller: SocketOwner, trusted: TrustedUsers) -> Result<(), Refusal> {
         let caller_description = match caller {
             SocketOwner::User(user) if trusted.contains(user) => return Ok(()),
@@ -65,7 +66,8 @@ impl RequestKind {
     }
 }
 
-/// Adds the check for trusted local users to all routes. The check applies only to unauthenticated callers.
+/// Adds the check for trusted local users to all routes. The check applies only to unauthenticated
+/// callers.
 pub(crate) fn guard(router: Router) -> Router {
     let trusted = TrustedUsers::new(None);
     router.layer(from_fn(move |request, next| check_request(trusted, request, next)))
@@ -99,7 +101,8 @@ pub(crate) async fn check_hand_over(peer: Option<SocketAddresses>) -> Result<(),
     .await
 }
 
-/// Identifies and checks the user at the other end of a connection. Writes a refusal to the audit log.
+/// Identifies and checks the user at the other end of a connection. Writes a refusal to the audit
+/// log.
 async fn check_peer(
     kind: RequestKind,
     peer: Option<SocketAddresses>,

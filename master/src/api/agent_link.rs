@@ -102,12 +102,13 @@ impl AgentLink for Api {
 struct Outgoing {
     messages: queue::Receiver<MasterToAgent>,
     heartbeats: HeartbeatTimer,
-    /// Receives the error if a message from the agent could not be read. The stream then ends with that error, so that
-    /// the agent can log it.
+    /// Receives the error if a message from the agent could not be read. The stream then ends with
+    /// that error, so that the agent can log it.
     rejection: oneshot::Receiver<Status>,
     principal: Option<String>,
     keys: AgentKeys,
-    /// Keeps the key with which the master signs access tokens for this agent. Dropping this stream removes the key.
+    /// Keeps the key with which the master signs access tokens for this agent. Dropping this stream
+    /// removes the key.
     key: Option<SharedKey>,
     secrets: Delivery,
     span: Span,
@@ -137,7 +138,8 @@ impl Outgoing {
                     "refused the registration of an agent",
                 );
             }
-            // Insert values last, so that they neither fill the agent's queue nor occupy the leader loop.
+            // Insert values last, so that they neither fill the agent's queue nor occupy the leader
+            // loop.
             Some(message) => self.secrets.insert_values(message),
             None => {}
         }
@@ -145,7 +147,8 @@ impl Outgoing {
     }
 }
 
-/// Forwards an agent's messages until its stream ends. Dropping the sender then notifies the leader loop.
+/// Forwards an agent's messages until its stream ends. Dropping the sender then notifies the leader
+/// loop.
 async fn read_messages(
     mut messages: Messages,
     sender: LinkSender,
@@ -174,7 +177,8 @@ async fn forward(
     authority: Option<Arc<Authority>>,
 ) -> Result<(), Status> {
     while let Some(bytes) = monitor.receive(messages.message(), sender).await? {
-        // Reserve the memory before decoding, because a decoded message can be many times as large as its encoding.
+        // Reserve the memory before decoding, because a decoded message can be many times as large
+        // as its encoding.
         let size = measure(bytes.clone()).await?;
         let memory = sender.reserve(size).await.map_err(unavailable)?;
         let message = decode(bytes).await?;
@@ -235,14 +239,14 @@ async fn measure(bytes: Bytes) -> Result<usize, Status> {
 }
 
 async fn decode(bytes: Bytes) -> Result<AgentToMaster, Status> {
-    // Decode from a `&[u8]`, which copies the fields. Decoding from `Bytes` would let a small field share the buffer
-    // and keep all of `bytes` in memory.
+    // Decode from a `&[u8]`, which copies the fields. Decoding from `Bytes` would let a small field
+    // share the buffer and keep all of `bytes` in memory.
     let parse = |bytes: Bytes| AgentToMaster::decode(&bytes[..]);
     parse_message(bytes, Charge::default(), parse).await.map_err(|error| refusal(&error.into()))
 }
 
-/// Returns whether the error means that an agent's message was malformed, was too large, or took too long to arrive.
-/// Other errors mean that the connection broke.
+/// Returns whether the error means that an agent's message was malformed, was too large, or took
+/// too long to arrive. Other errors mean that the connection broke.
 fn is_unreadable(status: &Status) -> bool {
     matches!(
         status.code(),
@@ -264,7 +268,8 @@ mod tests {
 
     use super::*;
 
-    /// Large messages must not be parsed on the async runtime's threads, which also send the Raft heartbeats.
+    /// Large messages must not be parsed on the async runtime's threads, which also send the Raft
+    /// heartbeats.
     #[test]
     fn parses_large_message_on_blocking_thread() {
         let update = StatusUpdate { framework_id: "f".repeat(1 << 20), ..StatusUpdate::default() };

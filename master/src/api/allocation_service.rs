@@ -45,7 +45,8 @@ impl Allocation for Api {
                 return Err(Status::invalid_argument(problem));
             }
         };
-        // An explanation reveals other frameworks, roles and quotas, so the caller must be allowed to view all of them.
+        // An explanation reveals other frameworks, roles and quotas, so the caller must be allowed
+        // to view all of them.
         let required = [Action::ViewFrameworks, Action::ViewRoles, Action::GetQuotas];
         if let Some(missing_action) = required.into_iter().find(|action| !caller.may_all(*action)) {
             let principal = caller.name().unwrap_or("anonymous");

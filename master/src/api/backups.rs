@@ -20,8 +20,8 @@ const BUFFERED_CHUNKS: usize = 4;
 
 pub(crate) type BackupPieces = ReceiverStream<Result<BackupPiece, Status>>;
 
-/// Runs backups, one at a time. The limit is needed because each backup keeps a snapshot of the store open until the
-/// client has read the whole backup.
+/// Runs backups, one at a time. The limit is needed because each backup keeps a snapshot of the
+/// store open until the client has read the whole backup.
 #[derive(Debug, Clone)]
 pub(crate) struct Backups {
     semaphore: Arc<Semaphore>,

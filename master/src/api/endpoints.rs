@@ -1,4 +1,5 @@
-//! Legacy Mesos read endpoints: `/state`, `/state-summary`, `/slaves`, `/frameworks`, `/tasks`, `/roles`.
+//! Legacy Mesos read endpoints: `/state`, `/state-summary`, `/slaves`, `/frameworks`, `/tasks`,
+//! `/roles`.
 
 use std::sync::Arc;
 
@@ -28,7 +29,8 @@ enum Endpoint {
     Roles,
 }
 
-/// Answers a request if it is for one of these endpoints. `path` has been stripped of the `/master` prefix.
+/// Answers a request if it is for one of these endpoints. `path` has been stripped of the `/master`
+/// prefix.
 pub(super) async fn answer(context: &Context, path: &str, request: &Parts) -> Option<Response> {
     let query = request.uri.query();
     let endpoint = endpoint(path, query)?;
@@ -48,8 +50,8 @@ fn endpoint(path: &str, query: Option<&str>) -> Option<Endpoint> {
     })
 }
 
-/// Parses the query of `/tasks`. As in Mesos, invalid numbers are ignored and a negative number means
-/// unlimited: the Mesos CLI sends `limit=-1`.
+/// Parses the query of `/tasks`. As in Mesos, invalid numbers are ignored and a negative number
+/// means unlimited: the Mesos CLI sends `limit=-1`.
 fn tasks_query(query: Option<&str>) -> TasksQuery {
     let number = |name: &str| query_value(query, name)?.trim().parse::<i64>().ok();
     let count = |number: i64| usize::try_from(number).unwrap_or(usize::MAX);
@@ -103,7 +105,8 @@ async fn respond(
 #[expect(clippy::result_large_err, reason = "the error is the HTTP response, built once")]
 pub(super) fn jsonp_callback(query: Option<&str>) -> Result<Option<String>, Response> {
     let Some(function) = query_value(query, "jsonp") else { return Ok(None) };
-    // The callback name becomes part of a script, so allow only harmless characters to prevent code injection.
+    // The callback name becomes part of a script, so allow only harmless characters to prevent code
+    // injection.
     let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '$' | '.');
     if function.is_empty() || !function.chars().all(allowed) {
         let message = format!(

@@ -8,9 +8,10 @@ use prost::Message;
 use super::scheduler_http::Encoding;
 use crate::leader::queue;
 
-/// A framework's event stream, with a heartbeat added after SUBSCRIBED and after each burst of events. Several client
-/// libraries handle an event only when the next event begins. Without the extra heartbeats they would see the last
-/// event of a burst up to 15 seconds late. Mesos adds only the heartbeat after SUBSCRIBED.
+/// A framework's event stream, with a heartbeat added after SUBSCRIBED and after each burst of
+/// events. Several client libraries handle an event only when the next event begins. Without the
+/// extra heartbeats they would see the last event of a burst up to 15 seconds late. Mesos adds only
+/// the heartbeat after SUBSCRIBED.
 #[derive(Debug)]
 pub(super) struct EventRecords<S> {
     /// The framework's subscription, which owns the queue of events.

@@ -1,5 +1,5 @@
-//! `/files/…`, LIST_FILES and READ_FILE. Mesos serves the master's log file there. This master logs to stderr
-//! and has no files, so it returns an error that explains this.
+//! `/files/…`, LIST_FILES and READ_FILE. Mesos serves the master's log file there. This master logs
+//! to stderr and has no files, so it returns an error that explains this.
 
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
@@ -16,7 +16,8 @@ pub(super) fn answer(path: &str, request: &Parts) -> Option<Response> {
     let name = path.strip_prefix("/files/")?;
     let query = request.uri.query();
     Some(match name.strip_suffix(".json").unwrap_or(name) {
-        // In Mesos, `/files/debug` lists the mapping from virtual paths to real paths. Here that mapping is empty.
+        // In Mesos, `/files/debug` lists the mapping from virtual paths to real paths. Here that
+        // mapping is empty.
         "debug" => match jsonp_callback(query) {
             Ok(callback) => {
                 let (body, content_type) = wrap_jsonp(b"{}".to_vec().into(), callback);

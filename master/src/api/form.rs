@@ -13,11 +13,12 @@ use super::legacy_operator::{call_of, parse_with_array};
 use super::operator;
 use super::scheduler_http::refuse;
 
-/// Maximum length of `slaveId`. Real ids are far shorter, and escaping an id for JSON can make it six times as long.
+/// Maximum length of `slaveId`. Real ids are far shorter, and escaping an id for JSON can make it
+/// six times as long.
 const AGENT_ID_BYTES_MAX: usize = 1024;
 
-/// Converts a request to `/reserve` or a similar endpoint to an operator call. The form has `slaveId` and a
-/// JSON array in `resources` or `volumes`.
+/// Converts a request to `/reserve` or a similar endpoint to an operator call. The form has
+/// `slaveId` and a JSON array in `resources` or `volumes`.
 #[expect(clippy::result_large_err, reason = "the error is the HTTP response, built once")]
 pub(super) fn operation(path: &str, body: &Bytes) -> Result<Call, Response> {
     Ok(match path {
@@ -57,8 +58,8 @@ fn agent_message<M: JsonMessage>(field: &str, body: &Bytes) -> Result<M, Respons
     parse_with_array(&members, field, field, text.as_bytes())
 }
 
-/// Converts `/logging/toggle?level=1&duration=15mins` to a call. Returns `None` if the request only reads the
-/// level.
+/// Converts `/logging/toggle?level=1&duration=15mins` to a call. Returns `None` if the request only
+/// reads the level.
 #[expect(clippy::result_large_err, reason = "the error is the HTTP response, built once")]
 pub(super) fn toggle(query: Option<&str>) -> Result<Option<Call>, Response> {
     let toggle = parse_log_toggle(query)

@@ -23,7 +23,8 @@ pub(crate) const STATE_GRPC_PATH: &str = "/mezzo.v1.state.State/Invoke";
 
 /// Maximum size of a request: the largest write, with room for Base64 in JSON.
 const CALL_BYTES_MAX: usize = 2 * COMMAND_BYTES_MAX;
-/// Maximum time for which `GetLease` waits. Proxies commonly close a connection that is silent for a minute.
+/// Maximum time for which `GetLease` waits. Proxies commonly close a connection that is silent for
+/// a minute.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 /// Pause after a probe has shown that the machine of a silent holder is running.
 const PROBE_PAUSE: Duration = Duration::from_secs(1);
@@ -82,7 +83,8 @@ async fn invoke(
     Ok(response)
 }
 
-/// Executes a `GetLease`, and repeats it whenever the known lease ends, is due to expire, or its holder is due for a probe.
+/// Executes a `GetLease`, and repeats it whenever the known lease ends, is due to expire, or its
+/// holder is due for a probe.
 async fn watch_lease(
     context: &Context,
     handle: &Handle,
@@ -134,8 +136,8 @@ fn time_until_probe(get: &GetLease, lease: &Lease) -> Duration {
     }
 }
 
-/// Releases the lease of a lost holder, and then executes `call`. The caller has the holder's principal, so it could
-/// release the lease itself.
+/// Releases the lease of a lost holder, and then executes `call`. The caller has the holder's
+/// principal, so it could release the lease itself.
 async fn free_lease(
     handle: &Handle,
     caller: &Caller,

@@ -1,7 +1,8 @@
-//! The heartbeats of an agent's link. The leader loop hears of them only when they stop or resume, so they cost it
-//! nothing, and cannot keep an agent with a hung core reachable.
+//! The heartbeats of an agent's link. The leader loop hears of them only when they stop or resume,
+//! so they cost it nothing, and cannot keep an agent with a hung core reachable.
 //!
-//! Other messages in both directions replace a heartbeat, so a busy cluster needs fewer heartbeats than an idle cluster.
+//! Other messages in both directions replace a heartbeat, so a busy cluster needs fewer heartbeats
+//! than an idle cluster.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -16,10 +17,12 @@ use tokio::time::Instant;
 
 use crate::leader::handle::LinkSender;
 
-/// Heartbeats are sent at multiples of this time, so that many links share one wake-up of the process.
+/// Heartbeats are sent at multiples of this time, so that many links share one wake-up of the
+/// process.
 const SLOT_MS: u64 = 100;
-/// Number of heartbeats without a message from the agent after which the heartbeats pause. Otherwise they would pile up
-/// while either side is stalled, and HTTP/2 libraries close a connection that has many small unread frames.
+/// Number of heartbeats without a message from the agent after which the heartbeats pause.
+/// Otherwise they would pile up while either side is stalled, and HTTP/2 libraries close a
+/// connection that has many small unread frames.
 const UNANSWERED_MAX: usize = 2;
 
 /// The pace that all links share.
@@ -127,7 +130,8 @@ impl HeartbeatTimer {
         }
     }
 
-    /// Returns the time by which either side needs a heartbeat, counted from the last message that it has received.
+    /// Returns the time by which either side needs a heartbeat, counted from the last message that
+    /// it has received.
     fn due_after_exchange(&self) -> Option<Instant> {
         let Phase::Running(announced) = *self.phase.borrow() else { return None };
         let exchange_ms = self.last_sent_ms.min(self.answers.last_ms.load(Ordering::Relaxed));
@@ -171,8 +175,9 @@ impl SilenceMonitor {
         }
     }
 
-    /// Awaits the agent's next message, and tells the leader loop if it is late. Only the time in this call counts as
-    /// silence, and not the time for which a busy master leaves the link unread.
+    /// Awaits the agent's next message, and tells the leader loop if it is late. Only the time in
+    /// this call counts as silence, and not the time for which a busy master leaves the link
+    /// unread.
     pub(super) async fn receive<T, E>(
         &mut self,
         message: impl Future<Output = Result<Option<T>, E>>,
@@ -220,7 +225,8 @@ mod tests {
 
     const MINUTE: Duration = Duration::from_secs(60);
 
-    /// Returns the reports about a link on which `message`, or else the end of the stream, arrives after `delay`.
+    /// Returns the reports about a link on which `message`, or else the end of the stream, arrives
+    /// after `delay`.
     async fn reports(
         monitor: &mut SilenceMonitor,
         delay: Duration,

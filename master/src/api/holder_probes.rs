@@ -1,7 +1,8 @@
-//! Finds out whether the machine of a lease's holder has failed, so that a standby need not wait for the expiry.
+//! Finds out whether the machine of a lease's holder has failed, so that a standby need not wait
+//! for the expiry.
 //!
-//! Only the masters' own addresses are probed. No firewall hides them from the leader, and a framework cannot point the
-//! probes at another server.
+//! Only the masters' own addresses are probed. No firewall hides them from the leader, and a
+//! framework cannot point the probes at another server.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -17,7 +18,8 @@ use crate::probe::{Verdict, probe};
 
 type Probe = BoxFuture<'static, bool>;
 
-/// The running probes, by the master's address. Calls share them, so their number does not depend on the callers.
+/// The running probes, by the master's address. Calls share them, so their number does not depend
+/// on the callers.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct HolderProbes(Arc<Mutex<HashMap<String, WeakShared<Probe>>>>);
 

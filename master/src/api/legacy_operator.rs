@@ -1,4 +1,5 @@
-//! Legacy Mesos operator endpoints, which predate the v1 API. Requests are translated to v1 operator calls.
+//! Legacy Mesos operator endpoints, which predate the v1 API. Requests are translated to v1
+//! operator calls.
 
 #![expect(clippy::result_large_err, reason = "the error is the HTTP response, built once")]
 
@@ -49,7 +50,8 @@ pub(super) async fn handle(context: Context, path: String, request: Request) -> 
     answer(context, &path, request).await.unwrap_or_else(|error_response| error_response)
 }
 
-/// Responds with `json` after a quorum has confirmed that this master is still the leader (a linearizable read).
+/// Responds with `json` after a quorum has confirmed that this master is still the leader (a
+/// linearizable read).
 async fn confirmed_json(
     context: &Context,
     json: String,
@@ -179,7 +181,8 @@ fn parse_object<M: JsonMessage>(description: &str, body: &Bytes) -> Result<M, Re
     json::from_slice(body).map_err(|error| malformed(description, &error))
 }
 
-/// Parses `body` as a JSON array. Returns a message of type `M` that has the array in `field`, and no other fields.
+/// Parses `body` as a JSON array. Returns a message of type `M` that has the array in `field`, and
+/// no other fields.
 fn parse_array<M: JsonMessage>(
     field: &str,
     description: &str,
@@ -188,17 +191,18 @@ fn parse_array<M: JsonMessage>(
     parse_with_array("", field, description, body)
 }
 
-/// Parses a message of type `M` whose field `field` has the JSON array `array` as its value. `members` is the
-/// JSON of the message's other fields, each followed by a comma. `description` names the array in errors.
+/// Parses a message of type `M` whose field `field` has the JSON array `array` as its value.
+/// `members` is the JSON of the message's other fields, each followed by a comma. `description`
+/// names the array in errors.
 pub(super) fn parse_with_array<M: JsonMessage>(
     members: &str,
     field: &str,
     description: &str,
     array: &[u8],
 ) -> Result<M, Response> {
-    // The text of `array` is pasted into a JSON object below. Check first that it is exactly one JSON array, so that it
-    // cannot inject other fields. This check discards the elements, because `serde_json` has no memory limit; the
-    // `json::from_slice` below has one.
+    // The text of `array` is pasted into a JSON object below. Check first that it is exactly one
+    // JSON array, so that it cannot inject other fields. This check discards the elements, because
+    // `serde_json` has no memory limit; the `json::from_slice` below has one.
     serde_json::from_slice::<Vec<IgnoredAny>>(array)
         .map_err(|error| malformed(description, &error))?;
     let text = [format!("{{{members}\"{field}\":").as_bytes(), array, b"}"].concat();
@@ -246,8 +250,8 @@ mod tests {
         }
     }
 
-    /// Regression test for a memory exhaustion attack: an array of tiny elements took 160 times its length when it was
-    /// parsed as a `serde_json::Value`.
+    /// Regression test for a memory exhaustion attack: an array of tiny elements took 160 times its
+    /// length when it was parsed as a `serde_json::Value`.
     #[tokio::test]
     async fn rejects_array_above_memory_limit() {
         let body = Bytes::from(format!("[{}0]", "[[[[[[[[0]]]]]]]],".repeat(1_000_000)));

@@ -22,7 +22,8 @@ use crate::cluster::addresses::Masters;
 use crate::cluster::membership_requests::MembershipRequests;
 use crate::flags::master_address;
 
-/// Time to wait for a leadership transfer. Raft aborts it after the election timeout, at most two seconds.
+/// Time to wait for a leadership transfer. Raft aborts it after the election timeout, at most two
+/// seconds.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Clone)]

@@ -6,12 +6,13 @@ use mezzo_http_server::HeavyWork;
 use mezzo_master_core::{Refusal, RefusalKind};
 use mezzo_telemetry::Metrics;
 
-/// Limits how many requests read the metrics at once. The slots are not shared with reads of the cluster state, so that
-/// monitoring does not wait for the large responses of other principals.
+/// Limits how many requests read the metrics at once. The slots are not shared with reads of the
+/// cluster state, so that monitoring does not wait for the large responses of other principals.
 static SCRAPES: HeavyWork = HeavyWork::new();
 
-/// Calls `render` on a blocking thread. The metrics of frameworks and roles can take megabytes, and a client that
-/// requests them on many connections must not occupy the threads that serve agents and frameworks.
+/// Calls `render` on a blocking thread. The metrics of frameworks and roles can take megabytes, and
+/// a client that requests them on many connections must not occupy the threads that serve agents
+/// and frameworks.
 pub(super) async fn scrape<T: Send + 'static>(
     metrics: &Arc<Metrics>,
     render: fn(&Metrics) -> T,

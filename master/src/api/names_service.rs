@@ -28,7 +28,8 @@ pub(super) const REQUEST_BYTES_MAX: usize = 2 << 20;
 #[derive(Debug)]
 pub(crate) struct Api {
     context: Context,
-    /// Held while the masters' host names are resolved, so that agents cannot occupy all blocking threads.
+    /// Held while the masters' host names are resolved, so that agents cannot occupy all blocking
+    /// threads.
     resolving: Mutex<()>,
 }
 

@@ -1,4 +1,5 @@
-//! The stream `Names.Watch`, on which an agent describes its machine and follows the cluster network.
+//! The stream `Names.Watch`, on which an agent describes its machine and follows the cluster
+//! network.
 
 use std::time::Duration;
 
@@ -21,7 +22,8 @@ use super::scheduler_grpc::unavailable;
 use super::{Context, parse_message};
 use crate::leader::network::{NetworkCall, Reader};
 
-/// Maximum size of a request: twice the longest roles, which leaves ample room for the other fields.
+/// Maximum size of a request: twice the longest roles, which leaves ample room for the other
+/// fields.
 const REPORT_BYTES_MAX: usize = 2 * FOLLOWED_ROLES_MAX * ROLE_BYTES_MAX;
 /// Minimum time between two requests of a stream, each of which can cause a write to the log.
 const REPORT_INTERVAL: Duration = Duration::from_millis(50);

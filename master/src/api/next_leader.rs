@@ -1,8 +1,9 @@
-//! `GET /next-leader?after=TERM`: the long poll with which clients learn that their leader was replaced. Every master
-//! serves it. It needs no permission, because `/redirect` names the leader to any caller.
+//! `GET /next-leader?after=TERM`: the long poll with which clients learn that their leader was
+//! replaced. Every master serves it. It needs no permission, because `/redirect` names the leader
+//! to any caller.
 //!
-//! A term has the form `CLUSTER_ID.NUMBER`. The id keeps an outdated address, which now belongs to another cluster, from
-//! drawing clients away from their leader.
+//! A term has the form `CLUSTER_ID.NUMBER`. The id keeps an outdated address, which now belongs to
+//! another cluster, from drawing clients away from their leader.
 
 use std::time::Duration;
 
@@ -22,12 +23,14 @@ use crate::cluster::membership_requests::MembershipRequests;
 
 /// Maximum duration of a poll. Proxies commonly close a connection that is silent for a minute.
 const WAIT_MAX: Duration = Duration::from_secs(30);
-/// Maximum number of waiting polls. Refused clients try again, and a poll after the election does not wait.
+/// Maximum number of waiting polls. Refused clients try again, and a poll after the election does
+/// not wait.
 const POLLS_MAX: usize = 8192;
 /// Maximum number of waiting polls of one principal, which all agents may share.
 const POLLS_PER_CALLER_MAX: usize = 4096;
 
-/// Makes a leader's `api` name its term in the responses to gRPC calls and to subscriptions of schedulers.
+/// Makes a leader's `api` name its term in the responses to gRPC calls and to subscriptions of
+/// schedulers.
 pub(crate) fn announce_term(api: Router, cluster_id: &str, term: u64) -> Router {
     let Ok(term) = HeaderValue::try_from(format!("{cluster_id}.{term}")) else { return api };
     api.layer(MapResponseLayer::new(move |mut response: Response| {
@@ -73,7 +76,8 @@ impl NextLeader {
         }
     }
 
-    /// Waits for the leader of a later term. Returns `None` if its address is not known yet, or the log has stopped.
+    /// Waits for the leader of a later term. Returns `None` if its address is not known yet, or the
+    /// log has stopped.
     async fn leader_after(&self, term: u64) -> Option<String> {
         let mut leadership = self.membership.leadership();
         loop {

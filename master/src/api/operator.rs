@@ -40,8 +40,8 @@ pub(super) fn logging_level() -> u32 {
     logging::level().get_logging_level.unwrap_or_default().level
 }
 
-/// Returns the body of `/version`. The field `version` holds the Mesos API version, because Mesos clients use that
-/// field to choose features. Mezzo's own version is in `mezzo_version`.
+/// Returns the body of `/version`. The field `version` holds the Mesos API version, because Mesos
+/// clients use that field to choose features. Mezzo's own version is in `mezzo_version`.
 pub(crate) fn version_json() -> serde_json::Value {
     serde_json::json!({
         "version": MESOS_VERSION,
@@ -64,8 +64,8 @@ async fn answer(context: Context, request: Request) -> Result<Response, Response
     let encoding = Encoding::of_body(&parts.headers)?;
     let received = receive(&context, &parts.headers, body).await?;
     let call = received.parse(move |body| decode(encoding, &body)).await.map_err(to_http)?;
-    // Reject an unknown call type before checking `Accept`, as Mesos does. Clients probe for newer streaming calls and
-    // expect 501, whatever `Accept` they send.
+    // Reject an unknown call type before checking `Accept`, as Mesos does. Clients probe for newer
+    // streaming calls and expect 501, whatever `Accept` they send.
     if let Some(refusal) = unknown_type_error(&call) {
         return Err(to_http(refusal));
     }
@@ -101,8 +101,8 @@ pub(super) fn decode(encoding: Encoding, body: &Bytes) -> Result<Call, Refusal> 
     Ok(state_reads::without_unused_fields(call))
 }
 
-/// Executes a call; `None` means success without a response body. Calls that change state are audited, even if
-/// they fail.
+/// Executes a call; `None` means success without a response body. Calls that change state are
+/// audited, even if they fail.
 pub(crate) async fn invoke(
     context: &Context,
     call: Call,
@@ -121,9 +121,9 @@ pub(crate) async fn invoke(
     uninterrupted(audited).await
 }
 
-/// Runs an audited request to its end, even if the client disconnects. Otherwise each disconnect would write an
-/// "interrupted" line to the audit log, and a client could flood the log with these lines. They cannot be rate-limited,
-/// because an interrupted request may have changed the cluster.
+/// Runs an audited request to its end, even if the client disconnects. Otherwise each disconnect
+/// would write an "interrupted" line to the audit log, and a client could flood the log with these
+/// lines. They cannot be rate-limited, because an interrupted request may have changed the cluster.
 pub(super) async fn uninterrupted<T: Send + 'static>(
     request: impl Future<Output = T> + Send + 'static,
 ) -> T {
@@ -135,8 +135,8 @@ pub(super) async fn uninterrupted<T: Send + 'static>(
     }
 }
 
-/// Describes a call for the audit log. A large call is described only by its type and size, because its JSON can be six
-/// times as large and the audit log would keep only the beginning.
+/// Describes a call for the audit log. A large call is described only by its type and size, because
+/// its JSON can be six times as large and the audit log would keep only the beginning.
 fn audit_description(call: &Call) -> String {
     const CONVERTED_BYTES_MAX: usize = 1 << 20;
     match prost::Message::encoded_len(call) {

@@ -39,14 +39,16 @@ impl Operator for Api {
 
     type ListStream = futures::stream::Empty<Result<OperatorResponse, Status>>;
 
-    /// Never called: [`OperatorService`](super::operator_service::OperatorService) handles this method.
+    /// Never called: [`OperatorService`](super::operator_service::OperatorService) handles this
+    /// method.
     async fn list(&self, _: Request<Call>) -> Result<Response<Self::ListStream>, Status> {
         Err(Status::internal(
             "internal error: the gRPC method List was routed to the wrong handler",
         ))
     }
 
-    /// Never called: [`OperatorService`](super::operator_service::OperatorService) handles this method.
+    /// Never called: [`OperatorService`](super::operator_service::OperatorService) handles this
+    /// method.
     async fn list_page(
         &self,
         _: Request<ListPageRequest>,
@@ -58,8 +60,8 @@ impl Operator for Api {
 
     type SubscribeStream = futures::stream::Empty<Result<Event, Status>>;
 
-    /// Never called: [`OperatorService`](super::operator_service::OperatorService) intercepts `Subscribe` requests
-    /// before they reach this implementation.
+    /// Never called: [`OperatorService`](super::operator_service::OperatorService) intercepts
+    /// `Subscribe` requests before they reach this implementation.
     async fn subscribe(
         &self,
         _: Request<SubscribeRequest>,
@@ -128,8 +130,8 @@ impl Operator for Api {
         }
     }
 
-    /// Issues a token with which the caller can call an agent. No permission is needed, because the token only
-    /// authenticates the caller; the agent authorizes each request.
+    /// Issues a token with which the caller can call an agent. No permission is needed, because the
+    /// token only authenticates the caller; the agent authorizes each request.
     async fn issue_agent_token(
         &self,
         request: Request<IssueAgentTokenRequest>,

@@ -1,5 +1,6 @@
-//! Wraps tonic's generated operator service and overrides the methods that read the cluster state. The overrides
-//! send large responses and events as cached bytes instead of encoding them for each caller.
+//! Wraps tonic's generated operator service and overrides the methods that read the cluster state.
+//! The overrides send large responses and events as cached bytes instead of encoding them for each
+//! caller.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -43,8 +44,9 @@ pub(crate) struct OperatorService {
 
 impl OperatorService {
     pub(crate) fn new(context: Context) -> Self {
-        // tonic's generated server handles the methods that this service does not override. It decodes on the async
-        // runtime's threads, so accept only small requests; these methods take little more than ids.
+        // tonic's generated server handles the methods that this service does not override. It
+        // decodes on the async runtime's threads, so accept only small requests; these methods take
+        // little more than ids.
         let generated = OperatorServer::new(Api::new(context.clone()))
             .max_decoding_message_size(SMALL_MESSAGE_BYTES)
             .max_encoding_message_size(usize::MAX);
@@ -164,9 +166,10 @@ impl ServerStreamingService<Bytes> for List {
             let build =
                 move |view: &crate::view::View| reads::snapshot(view, &caller, read).pieces(read);
             let pieces = context.readers.build(build).await.map_err(build_failure_status)?;
-            // The response stays in memory until the client has read it, so count it against the memory budget. Most
-            // chunks are shared with the view's cache and take no extra memory. Count only the unshared chunks, such as
-            // those that were filtered for a client with restricted permissions.
+            // The response stays in memory until the client has read it, so count it against the
+            // memory budget. Most chunks are shared with the view's cache and take no extra memory.
+            // Count only the unshared chunks, such as those that were filtered for a client with
+            // restricted permissions.
             let unshared =
                 pieces.iter().flat_map(|piece| &piece.parts).filter(|part| part.is_unique());
             let memory = ResponseMemory::count(&extensions, unshared.map(Bytes::len).sum());
@@ -269,8 +272,8 @@ mod tests {
 
     use super::*;
 
-    /// Large calls must not be decoded on the async runtime's threads. Otherwise even a principal without permissions
-    /// could occupy all of these threads by sending large messages.
+    /// Large calls must not be decoded on the async runtime's threads. Otherwise even a principal
+    /// without permissions could occupy all of these threads by sending large messages.
     #[test]
     fn decodes_large_call_on_blocking_thread() {
         let framework_id = FrameworkId { value: "f".repeat(2 << 20) };

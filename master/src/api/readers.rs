@@ -1,5 +1,5 @@
-//! Builds responses from the view (the read-only copy of the cluster state) and sends them. Runs outside the leader
-//! loop, with limited concurrency.
+//! Builds responses from the view (the read-only copy of the cluster state) and sends them. Runs
+//! outside the leader loop, with limited concurrency.
 
 use std::sync::Arc;
 
@@ -19,11 +19,12 @@ use super::scheduler_http::{refuse, unavailable};
 use crate::leader::handle::Handle;
 use crate::view::{ChunkedBody, View};
 
-/// Maximum total size in bytes of old state snapshots that are kept in memory only because slow clients are still
-/// reading responses built from them. Enough for a few copies of a large cluster's state.
+/// Maximum total size in bytes of old state snapshots that are kept in memory only because slow
+/// clients are still reading responses built from them. Enough for a few copies of a large
+/// cluster's state.
 ///
-/// A client is slow if it has not finished reading its response after 10 s. This memory does not count towards the HTTP
-/// server's budget for large requests and responses.
+/// A client is slow if it has not finished reading its response after 10 s. This memory does not
+/// count towards the HTTP server's budget for large requests and responses.
 const SLOW_BYTES: usize = 1024 * 1024 * 1024;
 /// Maximum number of responses compressed concurrently. Further responses are sent uncompressed.
 const COMPRESSORS_MAX: usize = 4;
@@ -34,8 +35,8 @@ const COMPRESS_CHUNK_BYTES: usize = 64 * 1024;
 /// Maximum number of compressed chunks that are buffered for the connection.
 const BUFFERED_CHUNKS: usize = 4;
 
-/// Limits how many responses about the whole cluster are built at once. A request that has to wait can then reuse the
-/// encodings that earlier requests have cached.
+/// Limits how many responses about the whole cluster are built at once. A request that has to wait
+/// can then reuse the encodings that earlier requests have cached.
 static RESPONSE_BUILDS: HeavyWork = HeavyWork::new();
 
 /// Serves reads of the cluster state.
@@ -62,8 +63,8 @@ impl Readers {
         &self.view
     }
 
-    /// Builds a response from the current state. Then waits until that state is committed and a quorum has confirmed
-    /// that this master still leads (a linearizable read).
+    /// Builds a response from the current state. Then waits until that state is committed and a
+    /// quorum has confirmed that this master still leads (a linearizable read).
     ///
     /// # Errors
     /// Returns the HTTP error response to send.

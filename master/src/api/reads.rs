@@ -28,8 +28,9 @@ pub(crate) fn read_of(call: &Call) -> Option<Read> {
     })
 }
 
-/// Drops all fields except `type` from a state read, GET_METRICS or SUBSCRIBE, which use no other field. These calls
-/// may wait in a queue, so a client could otherwise use up memory by padding them.
+/// Drops all fields except `type` from a state read, GET_METRICS or SUBSCRIBE, which use no other
+/// field. These calls may wait in a queue, so a client could otherwise use up memory by padding
+/// them.
 pub(super) fn without_unused_fields(call: Call) -> Call {
     match read_of(&call).is_some() || matches!(call.r#type(), Type::Subscribe | Type::GetMetrics) {
         true => Call { r#type: call.r#type, ..Call::default() },
@@ -65,8 +66,8 @@ pub(crate) async fn answer(
     Some(response.await.map(send))
 }
 
-/// Streams events as RecordIO until either side closes. Each record is one HTTP chunk, except for very long
-/// records and large bursts.
+/// Streams events as RecordIO until either side closes. Each record is one HTTP chunk, except for
+/// very long records and large bursts.
 async fn subscribe(
     context: &Context,
     caller: &Caller,
@@ -74,9 +75,9 @@ async fn subscribe(
     encoding: Encoding,
 ) -> Result<Response, Response> {
     let (watch, mut first) = start_watch(context, caller.clone(), encoding).await?;
-    // The first event contains the cluster state. For a caller with restricted permissions, that is a filtered copy,
-    // which is not shared and stays in memory until the caller has read it. Count the unshared chunks towards the
-    // connection's memory usage.
+    // The first event contains the cluster state. For a caller with restricted permissions, that is
+    // a filtered copy, which is not shared and stays in memory until the caller has read it. Count
+    // the unshared chunks towards the connection's memory usage.
     let unshared_bytes = first.parts.iter().filter(|part| part.is_unique()).map(Bytes::len).sum();
     let first_memory = ResponseMemory::count(extensions, unshared_bytes);
     let heartbeat = heartbeat(encoding);
@@ -89,14 +90,15 @@ async fn subscribe(
     Ok((StatusCode::OK, headers, Body::from_stream(stream)).into_response())
 }
 
-/// The event stream of one operator API subscriber. Some client libraries handle an event only when the next event
-/// begins. To spare them that delay, a heartbeat is sent after SUBSCRIBED (as in Mesos) and after each burst of events.
+/// The event stream of one operator API subscriber. Some client libraries handle an event only when
+/// the next event begins. To spare them that delay, a heartbeat is sent after SUBSCRIBED (as in
+/// Mesos) and after each burst of events.
 struct Events {
     watch: Watch,
     pieces: std::vec::IntoIter<Bytes>,
     heartbeat: Bytes,
-    /// Counts the size of the SUBSCRIBED event, which contains the whole cluster state, towards the connection's memory
-    /// usage. Dropped once the event's last chunk has been sent.
+    /// Counts the size of the SUBSCRIBED event, which contains the whole cluster state, towards the
+    /// connection's memory usage. Dropped once the event's last chunk has been sent.
     first_memory: Option<MemoryGuard>,
 }
 

@@ -7,8 +7,8 @@ use mezzo_proto::v1::master::call::Type;
 use mezzo_proto::v1::offer::Operation;
 use mezzo_proto::v1::offer::operation::{self, Type as OperationType};
 
-/// Returns whether the call is a resource operation, such as RESERVE_RESOURCES. Such a call gets HTTP 202, because the
-/// agent applies it later.
+/// Returns whether the call is a resource operation, such as RESERVE_RESOURCES. Such a call gets
+/// HTTP 202, because the agent applies it later.
 pub(super) fn is_operation(call: &Call) -> bool {
     matches!(
         call.r#type(),

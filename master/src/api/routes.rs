@@ -1,6 +1,6 @@
-//! Request routing, compatible with libprocess: the prefix `/master` is optional, trailing slashes are ignored,
-//! and the longest known prefix wins. For example, pymesos posts to `/api/v1/operator`, which means `/api/v1`,
-//! and other clients request `/slaves/ID`.
+//! Request routing, compatible with libprocess: the prefix `/master` is optional, trailing slashes
+//! are ignored, and the longest known prefix wins. For example, pymesos posts to
+//! `/api/v1/operator`, which means `/api/v1`, and other clients request `/slaves/ID`.
 
 use axum::extract::Request;
 use axum::middleware::Next;
@@ -30,7 +30,8 @@ use super::{
     scheduler_service::SchedulerService, unary, web,
 };
 
-/// Endpoints that require the `get_endpoints` permission: those of Mesos, plus the Prometheus metrics.
+/// Endpoints that require the `get_endpoints` permission: those of Mesos, plus the Prometheus
+/// metrics.
 pub(crate) const GUARDED_ENDPOINTS: &[&str] =
     &["/metrics/snapshot", "/metrics", "/logging/toggle", "/files/debug"];
 
@@ -50,8 +51,8 @@ const READ_ONLY_ENDPOINTS: [&str; 12] = [
     "/files/debug",
 ];
 
-/// Builds the routes that do not change between leadership terms: gRPC reflection. They are built once at startup,
-/// because building takes milliseconds and would otherwise delay each failover.
+/// Builds the routes that do not change between leadership terms: gRPC reflection. They are built
+/// once at startup, because building takes milliseconds and would otherwise delay each failover.
 ///
 /// # Errors
 /// The descriptor set does not parse, which indicates a broken build.
@@ -159,8 +160,8 @@ async fn dispatch(context: Context, request: Request) -> Response {
     }
 }
 
-/// Answers `/health`. The body reports a full or slow disk. The status is still 200, because a restart would
-/// not help.
+/// Answers `/health`. The body reports a full or slow disk. The status is still 200, because a
+/// restart would not help.
 pub(super) fn health(store: &Store) -> Response {
     let shortage = store.check_disk_space().err().map(|shortage| format!("{shortage}\n"));
     let slowness = store.slowness().map(|slowness| format!("{slowness}\n"));
@@ -168,8 +169,8 @@ pub(super) fn health(store: &Store) -> Response {
     (StatusCode::OK, body).into_response()
 }
 
-/// Normalises a path by stripping the prefix `/master`. For read-only endpoints, also strips any subpath (as libprocess
-/// does) and the `.json` suffix that old tools append.
+/// Normalises a path by stripping the prefix `/master`. For read-only endpoints, also strips any
+/// subpath (as libprocess does) and the `.json` suffix that old tools append.
 pub(crate) fn endpoint(path: &str) -> &str {
     let path = match path.strip_prefix("/master") {
         Some(rest) if rest.is_empty() || rest.starts_with('/') => rest,

@@ -22,16 +22,17 @@ use super::scheduler_http::decode_protobuf;
 use super::{Context, MAX_MESSAGE_BYTES, may_subscribe, parse_message};
 use crate::leader::handle::{LeaderGone, Responder, Subscription};
 
-/// Maximum number of a client's calls that are in progress or have an unread result. At the limit, the master stops
-/// reading calls from that client.
+/// Maximum number of a client's calls that are in progress or have an unread result. At the limit,
+/// the master stops reading calls from that client.
 const CALLS_MAX: usize = 256;
-/// Memory limit for one client's calls in progress, in KiB. At the limit, the master pauses reading from that client.
-/// The limit is small enough that hundreds of clients fit into the global request budget, so no call has to be
-/// rejected. A single call that is larger than the limit waits until the client's other calls have finished, and then
-/// runs alone.
+/// Memory limit for one client's calls in progress, in KiB. At the limit, the master pauses reading
+/// from that client. The limit is small enough that hundreds of clients fit into the global request
+/// budget, so no call has to be rejected. A single call that is larger than the limit waits until
+/// the client's other calls have finished, and then runs alone.
 const CALLS_KIB: u32 = 2048;
-/// Maximum length of the error message in a call's result. Without it, unread results could take a lot of memory: an
-/// error can quote huge fields of the call, and a client can leave [`CALLS_MAX`] results unread.
+/// Maximum length of the error message in a call's result. Without it, unread results could take a
+/// lot of memory: an error can quote huge fields of the call, and a client can leave [`CALLS_MAX`]
+/// results unread.
 const MESSAGE_BYTES_MAX: usize = 4096;
 
 #[derive(Debug, Clone)]
@@ -48,7 +49,8 @@ impl Api {
 pub(crate) type Responses = Pin<Box<dyn Stream<Item = Result<ConnectResponse, Status>> + Send>>;
 
 impl Api {
-    /// Opens a stream. The client sends encoded `ConnectRequest`s, and receives events and call results.
+    /// Opens a stream. The client sends encoded `ConnectRequest`s, and receives events and call
+    /// results.
     pub(crate) async fn connect(
         &self,
         request: Request<Streaming<Bytes>>,
@@ -125,7 +127,8 @@ impl ResultSlot {
 struct PendingCall {
     seq: u64,
     errors_only: bool,
-    /// Keeps the call's memory reserved in the global request budget and in the client's own limit, [`CALLS_KIB`].
+    /// Keeps the call's memory reserved in the global request budget and in the client's own limit,
+    /// [`CALLS_KIB`].
     _reservations: (Arc<Charge>, OwnedSemaphorePermit),
     slot: ResultSlot,
 }
@@ -139,8 +142,8 @@ impl Responder for PendingCall {
     }
 }
 
-/// Merges events and call results into one stream. It ends when the events have ended and every call that was read has
-/// its result.
+/// Merges events and call results into one stream. It ends when the events have ended and every
+/// call that was read has its result.
 fn responses(
     subscription: Subscription,
     ended: oneshot::Sender<()>,
@@ -157,8 +160,9 @@ fn responses(
     Box::pin(merged)
 }
 
-/// Reads calls until the client closes its half of the stream, or until `ended` signals the end of the subscription. A
-/// client that closes its half still receives events, because the response stream stays open.
+/// Reads calls until the client closes its half of the stream, or until `ended` signals the end of
+/// the subscription. A client that closes its half still receives events, because the response
+/// stream stays open.
 async fn read_calls(
     mut calls: Messages,
     api: Api,
@@ -168,8 +172,9 @@ async fn read_calls(
 ) {
     let memory_limit = Arc::new(Semaphore::new(CALLS_KIB as usize));
     loop {
-        // Release the memory budget of the previous call before reserving a slot for the next result. Reserving blocks
-        // while the client has too many unread results, so the client could otherwise hold that memory indefinitely.
+        // Release the memory budget of the previous call before reserving a slot for the next
+        // result. Reserving blocks while the client has too many unread results, so the client
+        // could otherwise hold that memory indefinitely.
         calls.release();
         let Some(slot) = results.reserve().await else { return };
         // Both arms are cancel-safe: a partly read message stays in `calls`.
@@ -193,8 +198,8 @@ async fn read_calls(
         let (DecodedCall { seq, errors_only, call, task_infos, charge }, permit) =
             match received.await {
                 Ok(received) => received,
-                // Only this call is invalid. The stream's message boundaries are intact, so report the error and keep
-                // reading.
+                // Only this call is invalid. The stream's message boundaries are intact, so report
+                // the error and keep reading.
                 Err(status) => {
                     slot.send(decode_failure(&request, &status));
                     continue;
@@ -234,8 +239,8 @@ struct MeasuredCall {
     size: usize,
 }
 
-/// Computes the memory that a call will take once it is decoded. Applies the same checks and error messages as the HTTP
-/// API.
+/// Computes the memory that a call will take once it is decoded. Applies the same checks and error
+/// messages as the HTTP API.
 fn measure(request: &Bytes) -> Result<MeasuredCall, Status> {
     let request = raw::connect_request(request).map_err(parse_error)?;
     let size = decoded_size::<Call>(&request.call).map_err(parse_error)?;

@@ -1,7 +1,8 @@
 //! `POST /api/v1/scheduler`: the v1 HTTP scheduler API, byte for byte as Mesos clients expect it.
 //!
-//! The order of the checks, the status codes and the headers follow `src/master/http.cpp` of Mesos 1.11. Each record of
-//! the event stream is sent as one HTTP chunk, because some clients rely on that.
+//! The order of the checks, the status codes and the headers follow `src/master/http.cpp` of Mesos
+//! 1.11. Each record of the event stream is sent as one HTTP chunk, because some clients rely on
+//! that.
 
 #![expect(clippy::result_large_err, reason = "the error is the HTTP response, built once")]
 
@@ -123,7 +124,8 @@ async fn answer(context: Context, request: Request) -> Result<Response, Response
             handle.subscribe(call, principal).await.map_err(|gone| unavailable(&gone))?;
         return Ok(event_stream_response(subscription, response_encoding));
     }
-    // Mesos checks `Accept` for RECONCILE_OPERATIONS too, although the response to that call has no body.
+    // Mesos checks `Accept` for RECONCILE_OPERATIONS too, although the response to that call has no
+    // body.
     if call.r#type == Some(Type::ReconcileOperations as i32) {
         Encoding::accepted(&headers)?;
     }
@@ -152,8 +154,8 @@ pub(crate) async fn receive(
     read.await.map_err(|refusal| refuse(refusal.status(), refusal.to_string()))
 }
 
-/// Decodes and validates a call. Returns the call, the original bytes of its tasks, and its share of the memory budget.
-/// Keep that share for as long as the call is in memory.
+/// Decodes and validates a call. Returns the call, the original bytes of its tasks, and its share
+/// of the memory budget. Keep that share for as long as the call is in memory.
 fn decode(
     budget: &Budget,
     encoding: Encoding,
@@ -181,17 +183,17 @@ fn decode(
     Ok(decoded)
 }
 
-/// Decodes a call, and returns it with the original bytes of its tasks. Both are copies: a slice of `bytes`, such as
-/// the `data` of an executor, would keep the whole request in memory for as long as the master stores or queues the
-/// slice.
+/// Decodes a call, and returns it with the original bytes of its tasks. Both are copies: a slice of
+/// `bytes`, such as the `data` of an executor, would keep the whole request in memory for as long
+/// as the master stores or queues the slice.
 pub(super) fn decode_protobuf(bytes: &Bytes) -> Result<(Call, Vec<Bytes>), DecodeError> {
     let call = Call::decode(&bytes[..])?;
     let tasks = mezzo_proto::raw::task_infos(bytes)?;
     Ok((call, tasks.iter().map(|task| Bytes::copy_from_slice(task)).collect()))
 }
 
-/// Builds the response to SUBSCRIBE: a RecordIO stream of events, with one HTTP chunk per record, until either side
-/// closes.
+/// Builds the response to SUBSCRIBE: a RecordIO stream of events, with one HTTP chunk per record,
+/// until either side closes.
 fn event_stream_response(subscription: Subscription, encoding: Encoding) -> Response {
     let name = subscription.name.clone();
     let records =
@@ -226,8 +228,9 @@ mod tests {
         }
     }
 
-    /// Regression test: the decoded `data` field shared the request's buffer. A single byte of `data` could therefore
-    /// keep a whole request in memory, even a request that was padded to 64 MiB with unknown fields.
+    /// Regression test: the decoded `data` field shared the request's buffer. A single byte of
+    /// `data` could therefore keep a whole request in memory, even a request that was padded to
+    /// 64 MiB with unknown fields.
     #[test]
     fn decoded_call_does_not_keep_request_in_memory() {
         let request = Bytes::from(accept(vec![7]).encode_to_vec());

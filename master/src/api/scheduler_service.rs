@@ -1,5 +1,5 @@
-//! Replaces tonic's generated scheduler service so that requests arrive as bytes. Task fields that this release
-//! does not know must reach the agent, and decoding would drop them.
+//! Replaces tonic's generated scheduler service so that requests arrive as bytes. Task fields that
+//! this release does not know must reach the agent, and decoding would drop them.
 
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Connects the secret store (`mezzo-master-secrets`) to the master: `POST /api/v1/secrets` and the gRPC service
-//! `Secrets`.
+//! Connects the secret store (`mezzo-master-secrets`) to the master: `POST /api/v1/secrets` and the
+//! gRPC service `Secrets`.
 
 use http::Extensions;
 use mezzo_access::Caller;
@@ -21,7 +21,8 @@ pub(crate) const SECRETS_GRPC_PATH: &str = "/mezzo.v1.secrets.Secrets/Invoke";
 impl UnaryCall for Call {
     type Response = Response;
 
-    /// Well above the largest value in Base64, so that a value that is somewhat too large gets a precise error.
+    /// Well above the largest value in Base64, so that a value that is somewhat too large gets a
+    /// precise error.
     const BYTES_MAX: usize = 1 << 20;
 
     fn parse(encoding: Encoding, body: &[u8]) -> Result<Self, Refusal> {

@@ -1,8 +1,8 @@
 //! Stale reads from a follower: `POST /api/v1?stale`.
 //!
-//! The response shows the last committed state that this master received, which is what a new leader would
-//! start with: the registry's agents, frameworks and tasks, without their live status. Without a quorum, only
-//! stale reads work.
+//! The response shows the last committed state that this master received, which is what a new
+//! leader would start with: the registry's agents, frameworks and tasks, without their live status.
+//! Without a quorum, only stale reads work.
 
 use axum::extract::Request;
 use axum::response::Response;

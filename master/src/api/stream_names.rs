@@ -1,5 +1,5 @@
-//! Maps the `Mesos-Stream-Id` header, with which an HTTP framework refers to its subscription, to the internal stream
-//! id.
+//! Maps the `Mesos-Stream-Id` header, with which an HTTP framework refers to its subscription, to
+//! the internal stream id.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -7,8 +7,8 @@ use std::sync::Arc;
 use mezzo_master_core::{Refusal, StreamId};
 use parking_lot::Mutex;
 
-/// Open subscriptions by their `Mesos-Stream-Id`, which this module calls the stream's name. The lock is held for one
-/// look-up only.
+/// Open subscriptions by their `Mesos-Stream-Id`, which this module calls the stream's name. The
+/// lock is held for one look-up only.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct StreamNames {
     open: Arc<Mutex<HashMap<String, StreamEntry>>>,
@@ -22,18 +22,20 @@ struct StreamEntry {
 }
 
 impl StreamNames {
-    /// Generates the `Mesos-Stream-Id` for a stream. The value is a UUID, because clients require that format.
+    /// Generates the `Mesos-Stream-Id` for a stream. The value is a UUID, because clients require
+    /// that format.
     pub(crate) fn add(&self, stream: StreamId, principal: Option<String>) -> String {
         let name = uuid::Uuid::new_v4().to_string();
         self.open.lock().insert(name.clone(), StreamEntry { stream, principal });
         name
     }
 
-    /// Looks up a stream by its `Mesos-Stream-Id`. An unknown name gives id 0, which matches no stream.
+    /// Looks up a stream by its `Mesos-Stream-Id`. An unknown name gives id 0, which matches no
+    /// stream.
     ///
     /// # Errors
-    /// Another principal opened the stream. As in Mesos, knowing a framework's `Mesos-Stream-Id` is not enough to make
-    /// calls as that framework.
+    /// Another principal opened the stream. As in Mesos, knowing a framework's `Mesos-Stream-Id` is
+    /// not enough to make calls as that framework.
     pub(crate) fn find(&self, name: &str, principal: Option<&str>) -> Result<StreamId, Refusal> {
         let open = self.open.lock();
         let Some(entry) = open.get(name) else { return Ok(StreamId(0)) };

@@ -49,7 +49,8 @@ pub(super) async fn over_http<C: UnaryCall>(context: Context, request: Request) 
     answer.await.into_response()
 }
 
-/// Serves the gRPC method. tonic's generated server would decode large calls on the threads of the async runtime.
+/// Serves the gRPC method. tonic's generated server would decode large calls on the threads of the
+/// async runtime.
 pub(super) async fn over_grpc<C: UnaryCall>(context: Context, request: Request) -> Response {
     let method = tower::service_fn(move |request| execute_encoded::<C>(context.clone(), request));
     let codec = CheckedCodec::<C::Response, Bytes>::default();

@@ -46,7 +46,8 @@ pub(crate) fn drivers(shared: &SharedState, handle: Handle, view: View, store: S
     Schedulers::new(Api { handle, view, store }, config)
 }
 
-/// Adds the middleware that takes all v0 messages. It must run before the authentication, which v0 does differently.
+/// Adds the middleware that takes all v0 messages. It must run before the authentication, which v0
+/// does differently.
 pub(crate) fn add_middleware(
     router: Router,
     role: watch::Receiver<Role>,

@@ -1,5 +1,5 @@
-//! The WebSocket of the web interface. `mezzo-master-web` answers its reads, and `mezzo-master-relay` its requests for
-//! agents and for the app scheduler.
+//! The WebSocket of the web interface. `mezzo-master-web` answers its reads, and
+//! `mezzo-master-relay` its requests for agents and for the app scheduler.
 
 mod calls;
 
@@ -19,7 +19,8 @@ use super::{Context, masters_service};
 use crate::cluster::addresses;
 use crate::cluster::membership_requests::MembershipRequests;
 
-/// Opens a tab's WebSocket. A change of the ACLs closes the socket, so that no request keeps revoked permissions.
+/// Opens a tab's WebSocket. A change of the ACLs closes the socket, so that no request keeps
+/// revoked permissions.
 pub(super) fn socket(context: Context, request: Request) -> Response {
     let (handle, mut acls) = (context.handle.clone(), context.acls.clone());
     acls.take_changed();

@@ -35,7 +35,8 @@ struct Shared {
     peers: Peers,
     identity: Identity,
     committed: Mutex<CommittedMasters>,
-    /// The connected peers. To avoid a deadlock, code that needs both locks must lock `committed` first.
+    /// The connected peers. To avoid a deadlock, code that needs both locks must lock `committed`
+    /// first.
     dialled: Mutex<BTreeSet<u64>>,
     /// The addresses in `committed`.
     addresses: watch::Sender<Vec<String>>,
@@ -50,7 +51,8 @@ struct CommittedMasters {
 }
 
 impl Masters {
-    /// Creates the list of masters, and fills it with `node.initial_masters`, which were known at startup.
+    /// Creates the list of masters, and fills it with `node.initial_masters`, which were known at
+    /// startup.
     pub(crate) fn new(
         peers: Peers,
         identity: Identity,
@@ -124,7 +126,8 @@ impl Masters {
         self.shared.committed.lock().records.clone()
     }
 
-    /// Returns the cluster's id, which is empty until this master has received it from the first leader.
+    /// Returns the cluster's id, which is empty until this master has received it from the first
+    /// leader.
     pub(crate) fn cluster_id(&self) -> String {
         self.shared.committed.lock().cluster_id.clone()
     }
@@ -134,8 +137,8 @@ impl Masters {
         self.shared.committed.lock().format.max(FIRST_FORMAT)
     }
 
-    /// Returns the records (address, release and format) that the masters sent when they connected. They may be newer
-    /// than the records in the registry.
+    /// Returns the records (address, release and format) that the masters sent when they connected.
+    /// They may be newer than the records in the registry.
     pub(crate) fn announced_records(&self) -> Vec<MasterRecord> {
         let announcements = self.announcements.borrow();
         let others = announcements.iter().map(|(node_id, encoded)| {
@@ -194,8 +197,8 @@ impl Masters {
         self.publish_addresses(&committed);
     }
 
-    /// Forgets another master's record. The connection to that master stays open until raft has removed it from
-    /// the group, so that it still receives the log entry that removes it.
+    /// Forgets another master's record. The connection to that master stays open until raft has
+    /// removed it from the group, so that it still receives the log entry that removes it.
     fn forget(&self, node_id: u64) {
         let mut committed = self.shared.committed.lock();
         committed.records.remove(&node_id);

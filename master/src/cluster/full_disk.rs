@@ -1,7 +1,7 @@
 //! Hands the leadership over when the leader's disk is full.
 //!
-//! A leader with a full disk rejects new work for the whole cluster. A follower with a full disk does no harm, as long
-//! as a majority can write.
+//! A leader with a full disk rejects new work for the whole cluster. A follower with a full disk
+//! does no harm, as long as a majority can write.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -17,7 +17,8 @@ use crate::cluster::membership_requests::MembershipRequests;
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Time for which the disk must stay full, so that a temporary file causes no failover.
 const SHORTAGE_MIN: Duration = Duration::from_secs(2);
-/// Minimum time between two handovers of this master, each of which makes all agents and frameworks reconnect.
+/// Minimum time between two handovers of this master, each of which makes all agents and frameworks
+/// reconnect.
 const HAND_OVER_PAUSE: Duration = Duration::from_secs(60);
 
 /// Watches the disk whenever this master leads. Runs until the task is aborted.
@@ -54,8 +55,8 @@ async fn stays_full(store: &Store) -> bool {
     false
 }
 
-/// Returns the responding voters that have the log up to `committed`, longest log first. The index is a few seconds
-/// old, because under load even a healthy follower lacks the latest entries.
+/// Returns the responding voters that have the log up to `committed`, longest log first. The index
+/// is a few seconds old, because under load even a healthy follower lacks the latest entries.
 fn candidates(Status { mut peers, .. }: Status, committed: u64) -> Vec<u64> {
     peers.retain(|peer| peer.is_voter && peer.is_active && peer.matched >= committed);
     peers.sort_by_key(|peer| Reverse(peer.matched));

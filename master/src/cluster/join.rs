@@ -54,9 +54,11 @@ pub(crate) enum JoinError {
 #[derive(Debug, Clone)]
 pub(crate) struct StoredIdentity {
     pub(crate) node_id: u64,
-    /// The id of the cluster that the master joined. Empty if the master has not received the registry yet.
+    /// The id of the cluster that the master joined. Empty if the master has not received the
+    /// registry yet.
     pub(crate) cluster_id: String,
-    /// True once the master has received committed entries. It may be a voter before it has applied them.
+    /// True once the master has received committed entries. It may be a voter before it has applied
+    /// them.
     pub(crate) has_log: bool,
 }
 
@@ -68,8 +70,8 @@ pub(crate) struct JoinOutcome {
     pub(crate) masters: Vec<(u64, String)>,
 }
 
-/// Finds the leader through `masters` and asks to join. `own_record` is this master's record; `stored` is
-/// its stored identity if it has joined before.
+/// Finds the leader through `masters` and asks to join. `own_record` is this master's record;
+/// `stored` is its stored identity if it has joined before.
 pub(crate) async fn join(
     masters: &[String],
     identity: &Identity,
@@ -80,7 +82,8 @@ pub(crate) async fn join(
     let Some(member) = stored.filter(|stored| stored.has_log) else {
         return asking.await;
     };
-    // After an outage of all masters, the election may need this member's vote. Its log lists the other masters.
+    // After an outage of all masters, the election may need this member's vote. Its log lists the
+    // other masters.
     tokio::time::timeout(REJOIN_TIMEOUT, asking).await.unwrap_or_else(|_| {
         tracing::info!("found no leader to join; starting with the stored list of masters");
         let node_id = member.node_id;

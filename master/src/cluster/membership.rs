@@ -10,8 +10,8 @@ use mezzo_replicated_log::{MembershipChange, Status};
 use crate::cluster::addresses::Masters;
 use crate::cluster::membership_requests::MembershipRequests;
 
-/// Retry interval for a membership change that was rejected or got no response. The usual cause is a new master that
-/// has not caught up with the log yet.
+/// Retry interval for a membership change that was rejected or got no response. The usual cause is
+/// a new master that has not caught up with the log yet.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// One step of a membership change.
@@ -24,9 +24,9 @@ pub(crate) enum Step {
 
 /// Returns the next step from the current membership towards `wanted`.
 ///
-/// New masters are added as learners before any master is removed, so that the group does not shrink needlessly.
-/// Learners are promoted to voters only after the removals. Otherwise, if some voters are dead, an additional voter
-/// could raise the quorum above the number of live masters.
+/// New masters are added as learners before any master is removed, so that the group does not
+/// shrink needlessly. Learners are promoted to voters only after the removals. Otherwise, if some
+/// voters are dead, an additional voter could raise the quorum above the number of live masters.
 pub(crate) fn next_step(wanted: &BTreeSet<u64>, status: &Status) -> Option<Step> {
     let leader = status.leader?;
     if wanted.is_empty() {
@@ -50,8 +50,8 @@ pub(crate) fn next_step(wanted: &BTreeSet<u64>, status: &Status) -> Option<Step>
     successors.max_by_key(|peer| peer.matched).map(|successor| Step::HandOver(successor.node_id))
 }
 
-/// Adds and removes raft members so that they match the masters in the registry. Runs on the leader until the task is
-/// aborted.
+/// Adds and removes raft members so that they match the masters in the registry. Runs on the leader
+/// until the task is aborted.
 pub(crate) async fn reconcile(masters: Masters, membership: MembershipRequests) {
     loop {
         let wanted = masters.all().into_keys().collect();

@@ -8,12 +8,14 @@ use mezzo_replicated_log::{DropReason, Leadership, Log, MembershipChange, Propos
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot, watch};
 
-/// First token for membership and leadership requests. A token is the number by which the replicated log reports the
-/// outcome of a request. Appends and reads use lower tokens, so the two ranges never collide.
+/// First token for membership and leadership requests. A token is the number by which the
+/// replicated log reports the outcome of a request. Appends and reads use lower tokens, so the two
+/// ranges never collide.
 const FIRST_TOKEN: u64 = 1 << 63;
-/// Maximum number of entries in `Shared::waiting`, which holds a reply channel for each request in case raft rejects
-/// it. Successful requests leave their entries behind, so the map is cleared at this limit. That is safe, because only
-/// one request is in progress at a time, so the earlier entries are obsolete.
+/// Maximum number of entries in `Shared::waiting`, which holds a reply channel for each request in
+/// case raft rejects it. Successful requests leave their entries behind, so the map is cleared at
+/// this limit. That is safe, because only one request is in progress at a time, so the earlier
+/// entries are obsolete.
 const WAITING_MAX: usize = 64;
 
 /// Sends requests to the raft group. Clones are cheap and share their state.
@@ -30,8 +32,9 @@ struct Shared {
     changed: Notify,
 }
 
-/// A channel that receives the reason if raft rejects a membership or leadership request. If the request succeeds, the
-/// channel receives nothing, and closes later when old requests are cleaned up.
+/// A channel that receives the reason if raft rejects a membership or leadership request. If the
+/// request succeeds, the channel receives nothing, and closes later when old requests are cleaned
+/// up.
 pub(crate) type RejectionReceiver = oneshot::Receiver<DropReason>;
 
 impl MembershipRequests {
@@ -67,7 +70,8 @@ impl MembershipRequests {
         self.shared.log.leadership()
     }
 
-    /// Waits for a membership change. Returns immediately if there has been a change since the last call.
+    /// Waits for a membership change. Returns immediately if there has been a change since the last
+    /// call.
     pub(crate) async fn changed(&self) {
         self.shared.changed.notified().await;
     }
@@ -83,8 +87,8 @@ impl MembershipRequests {
         }
     }
 
-    /// Wakes the task that waits in [`changed`](Self::changed). Call this when raft's members or the masters in the
-    /// registry have changed.
+    /// Wakes the task that waits in [`changed`](Self::changed). Call this when raft's members or
+    /// the masters in the registry have changed.
     pub(crate) fn members_changed(&self) {
         self.shared.changed.notify_one();
     }

@@ -47,12 +47,14 @@ pub(crate) struct NodeIdentity {
     pub(crate) format: u32,
     /// Node ids and addresses of the masters known at startup, including this master.
     pub(crate) initial_masters: Vec<(u64, String)>,
-    /// True if the masters in `initial_masters` bootstrap a new cluster; false if the cluster already existed.
+    /// True if the masters in `initial_masters` bootstrap a new cluster; false if the cluster
+    /// already existed.
     is_founder: bool,
 }
 
 impl NodeIdentity {
-    /// Takes the node id from the store or from `--initial-cluster`, or requests an id from the cluster.
+    /// Takes the node id from the store or from `--initial-cluster`, or requests an id from the
+    /// cluster.
     pub(crate) async fn determine(
         flags: &Flags,
         identity: &Identity,
@@ -88,7 +90,8 @@ impl NodeIdentity {
             return Ok(node);
         }
         let founders = founders(&flags.initial_cluster);
-        // Check only the first start, so that the members of an existing larger cluster can still restart.
+        // Check only the first start, so that the members of an existing larger cluster can still
+        // restart.
         if stored.is_none() && founders.len() > MASTERS_MAX {
             return Err(NodeIdentityError::TooManyMasters(founders.len()));
         }
@@ -106,9 +109,10 @@ impl NodeIdentity {
                 return Err(NodeIdentityError::NotListed { cluster, own: node.address });
             }
         };
-        // Decide whether this master is an initial member (a founder) of the cluster. With `--initial-cluster`, it is a
-        // founder only if its node id is among the ids derived from that list, because a master that joined later may
-        // be started with the flag too. Without the flag, it is a founder only if it has no stored node id.
+        // Decide whether this master is an initial member (a founder) of the cluster. With
+        // `--initial-cluster`, it is a founder only if its node id is among the ids derived from
+        // that list, because a master that joined later may be started with the flag too. Without
+        // the flag, it is a founder only if it has no stored node id.
         node.is_founder = match founders.is_empty() {
             true => stored.is_none(),
             false => founders.iter().any(|(founder, _)| *founder == node.node_id),

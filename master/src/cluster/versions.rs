@@ -7,11 +7,13 @@ use mezzo_master_core::OperatorCommand;
 use crate::cluster::addresses::Masters;
 use crate::leader::handle::Handle;
 
-/// Retry interval after the leader has refused the request, for example because too many calls are waiting.
+/// Retry interval after the leader has refused the request, for example because too many calls are
+/// waiting.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Tells the leader's core which release and registry format version each master has announced. Does so at the start
-/// and whenever an announcement changes. Runs until this master loses the leadership.
+/// Tells the leader's core which release and registry format version each master has announced.
+/// Does so at the start and whenever an announcement changes. Runs until this master loses the
+/// leadership.
 pub(crate) async fn report_to_core(masters: Masters, handle: Handle) {
     let mut announcements = masters.watch_announcements();
     loop {

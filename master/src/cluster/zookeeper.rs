@@ -1,5 +1,5 @@
-//! Registers this master in ZooKeeper, where Mesos tools look for the leader. With `--election=zookeeper`, the
-//! order there also decides which master campaigns.
+//! Registers this master in ZooKeeper, where Mesos tools look for the leader. With
+//! `--election=zookeeper`, the order there also decides which master campaigns.
 
 use std::time::Duration;
 
@@ -14,18 +14,20 @@ use tokio::task::JoinHandle;
 use crate::cluster::membership_requests::MembershipRequests;
 use crate::flags::Election;
 
-/// Timeouts for `--election=zookeeper`. They are based on raft's election timeout, which is one to two seconds.
+/// Timeouts for `--election=zookeeper`. They are based on raft's election timeout, which is one to
+/// two seconds.
 const ELECTION: ElectionSettings =
     ElectionSettings { campaign: Duration::from_secs(4), settle: Duration::from_secs(1) };
 
 /// This master's registration in ZooKeeper.
 #[derive(Debug)]
 pub(crate) enum ZooKeeperRegistration {
-    /// `--election=raft`: raft elects the leader by itself. ZooKeeper only publishes the result: the leader's znode is
-    /// made the first in sequence order, where Mesos tools look for the leader.
+    /// `--election=raft`: raft elects the leader by itself. ZooKeeper only publishes the result:
+    /// the leader's znode is made the first in sequence order, where Mesos tools look for the
+    /// leader.
     Announced(Announcer),
-    /// `--election=zookeeper`: the master whose znode has the lowest sequence number starts a raft election.
-    /// This master's znode exists until `stop` is dropped.
+    /// `--election=zookeeper`: the master whose znode has the lowest sequence number starts a raft
+    /// election. This master's znode exists until `stop` is dropped.
     Competing { stop: oneshot::Sender<()>, task: JoinHandle<()> },
 }
 
@@ -60,8 +62,8 @@ impl ZooKeeperRegistration {
         match self {
             Self::Announced(announcer) if is_leader => announcer.lead(),
             Self::Announced(announcer) => announcer.follow(),
-            // With `--election=zookeeper` there is nothing to do here: the `compete` task watches raft's leadership
-            // itself.
+            // With `--election=zookeeper` there is nothing to do here: the `compete` task watches
+            // raft's leadership itself.
             Self::Competing { .. } => {}
         }
     }
@@ -79,8 +81,8 @@ impl ZooKeeperRegistration {
     }
 }
 
-/// Runs the election of `--election=zookeeper`. Passes raft's leadership changes to `contender`, and starts a raft
-/// election whenever `contender` reports that it is this master's turn.
+/// Runs the election of `--election=zookeeper`. Passes raft's leadership changes to `contender`,
+/// and starts a raft election whenever `contender` reports that it is this master's turn.
 async fn compete(
     mut contender: Contender,
     membership: MembershipRequests,
@@ -98,8 +100,9 @@ async fn compete(
                 Err(_) => break,
             },
             () = contender.wait_for_turn() => {
-                // Report the campaign to `contender` directly instead of relying on the `leadership` watch. The
-                // election may be lost so quickly that the watch never shows this master as a candidate.
+                // Report the campaign to `contender` directly instead of relying on the
+                // `leadership` watch. The election may be lost so quickly that the watch never
+                // shows this master as a candidate.
                 contender.report_raft_view(RaftView::Campaigning);
                 if let Err(error) = membership.campaign() {
                     tracing::warn!(%error, "could not start a raft leader election");

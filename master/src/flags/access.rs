@@ -64,38 +64,41 @@ pub(crate) enum AccessError {
 #[derive(Debug, Clone, Default, clap::Args)]
 #[command(next_help_heading = "Security")]
 pub struct AccessFlags {
-    /// File with the accepted principals and secrets, in the Mesos format. Secrets may be hashed with `mezzo
-    /// hash-secret`. Certificates signed by --tls-ca are accepted too. With either flag, all callers must
-    /// authenticate unless an --authenticate-... flag is false.
+    /// File with the accepted principals and secrets, in the Mesos format. Secrets may be hashed
+    /// with `mezzo hash-secret`. Certificates signed by --tls-ca are accepted too. With either
+    /// flag, all callers must authenticate unless an --authenticate-... flag is false.
     #[arg(long, value_name = "FILE")]
     pub credentials: Option<PathBuf>,
 
-    /// File with the keys of trusted token issuers, as a JWK set. Callers send a JWT as `Authorization:
-    /// Bearer`, signed with HS256, RS256 or ES256; its `sub` claim is the principal.
+    /// File with the keys of trusted token issuers, as a JWK set. Callers send a JWT as
+    /// `Authorization: Bearer`, signed with HS256, RS256 or ES256; its `sub` claim is the
+    /// principal.
     #[arg(long, alias = "jwt_keys", value_name = "FILE")]
     pub jwt_keys: Option<PathBuf>,
 
-    /// Access control lists in the Mesos format: JSON, a file path, or unix:///SOCKET of an authorizer. Without
-    /// ACLs, every caller that can use the API may do everything.
+    /// Access control lists in the Mesos format: JSON, a file path, or unix:///SOCKET of an
+    /// authorizer. Without ACLs, every caller that can use the API may do everything.
     #[arg(long, value_name = "JSON", value_parser = acls_flag)]
     pub acls: Option<AclsFlag>,
 
-    /// File with the key that encrypts stored secrets: at least 32 random characters, the same on all masters. A
-    /// cluster from `mezzo cluster init` uses its ca-key.pem by default.
+    /// File with the key that encrypts stored secrets: at least 32 random characters, the same on
+    /// all masters. A cluster from `mezzo cluster init` uses its ca-key.pem by default.
     #[arg(long, alias = "secrets_key", value_name = "FILE")]
     pub secrets_key: Option<PathBuf>,
 
-    /// Also allow unencrypted connections with callers and masters, while the cluster migrates to TLS. Without
-    /// --credentials or --jwt-keys, this also makes client certificates optional.
+    /// Also allow unencrypted connections with callers and masters, while the cluster migrates to
+    /// TLS. Without --credentials or --jwt-keys, this also makes client certificates optional.
     #[arg(long)]
     pub allow_plaintext: bool,
 
-    /// Accept Mesos' native scheduler driver (the v0 protocol) although TLS or authentication is required. Its traffic
-    /// is not encrypted, and it authenticates with CRAM-MD5, which needs a plain secret in --credentials.
+    /// Accept Mesos' native scheduler driver (the v0 protocol) although TLS or authentication is
+    /// required. Its traffic is not encrypted, and it authenticates with CRAM-MD5, which needs a
+    /// plain secret in --credentials.
     #[arg(long)]
     pub allow_v0: bool,
 
-    /// Require authentication for read-only endpoints [default: true if authentication is configured]
+    /// Require authentication for read-only endpoints [default: true if authentication is
+    /// configured]
     #[arg(long, alias = "authenticate_http_readonly", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     pub authenticate_http_readonly: Option<bool>,
 
@@ -122,7 +125,8 @@ pub struct AccessFlags {
     pub web: WebFlags,
 }
 
-/// The master's security setup: how it authenticates callers, accepts TLS connections and identifies itself.
+/// The master's security setup: how it authenticates callers, accepts TLS connections and
+/// identifies itself.
 #[derive(Debug, Default)]
 pub(crate) struct Access {
     pub(crate) authenticator: Option<Authenticator>,
@@ -152,8 +156,9 @@ impl AccessFlags {
         self.allow_v0 || !(requires_tls || self.authenticates_frameworks(identity_flags))
     }
 
-    /// Returns whether authentication is required by default. It is not required during a migration to TLS if
-    /// certificates are the only credentials, because some callers have no certificate yet.
+    /// Returns whether authentication is required by default. It is not required during a migration
+    /// to TLS if certificates are the only credentials, because some callers have no certificate
+    /// yet.
     fn requires_authentication(&self) -> bool {
         self.can_authenticate() || !self.allow_plaintext
     }
@@ -163,8 +168,8 @@ impl AccessFlags {
         self.credentials.is_some() || self.jwt_keys.is_some()
     }
 
-    /// Validates the flags and loads their files. `identity_flags` set this master's identity; `has_peers` is
-    /// true if the cluster has or will have other masters.
+    /// Validates the flags and loads their files. `identity_flags` set this master's identity;
+    /// `has_peers` is true if the cluster has or will have other masters.
     pub(crate) fn access(
         &self,
         identity_flags: &IdentityFlags,
@@ -213,7 +218,8 @@ impl AccessFlags {
         Ok(Access { authenticator: Some(authenticator), acceptor, identity, credentials })
     }
 
-    /// Reads the key of the secret store. A master without its key must still lead, so a failure is only logged.
+    /// Reads the key of the secret store. A master without its key must still lead, so a failure is
+    /// only logged.
     pub(crate) fn read_secrets_key(&self, enrolled: Option<&Directory>) -> Option<MasterKey> {
         let path = self.secrets_key.clone().or_else(|| enrolled.map(Directory::ca_key_path))?;
         let key = MasterKey::read(&path);
@@ -245,8 +251,8 @@ impl AccessFlags {
     }
 }
 
-/// Records for each authentication realm whether callers must authenticate. The realms are those of Mesos, plus realms
-/// for agents and masters.
+/// Records for each authentication realm whether callers must authenticate. The realms are those of
+/// Mesos, plus realms for agents and masters.
 #[derive(Debug, Clone, Copy)]
 struct RequiredAuthentication {
     readonly: bool,
@@ -283,8 +289,8 @@ impl RequiredAuthentication {
             .map(|(service, _)| service);
         let (name, is_closed) = match service {
             Some("mezzo.replicated_log.v1.ReplicatedLog") if self.masters => return Realm::Peers,
-            // Authentication of masters is disabled, so the raft service needs no credentials. The `local_callers`
-            // module still restricts which local users may call it.
+            // Authentication of masters is disabled, so the raft service needs no credentials. The
+            // `local_callers` module still restricts which local users may call it.
             Some("mezzo.replicated_log.v1.ReplicatedLog") => return Realm::Open,
             Some("mezzo.internal.v1.AgentLink" | "mezzo.internal.v1.Names") => {
                 ("mezzo-master-agent", self.agents)

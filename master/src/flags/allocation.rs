@@ -38,12 +38,13 @@ pub struct AllocationFlags {
     #[arg(long, alias = "role_sorter", value_enum, default_value_t = SortOrder::Drf)]
     pub role_sorter: SortOrder,
 
-    /// Order in which the frameworks of a role get offers. Without the weights of an --allocation-policy, priority
-    /// behaves like drf.
+    /// Order in which the frameworks of a role get offers. Without the weights of an
+    /// --allocation-policy, priority behaves like drf.
     #[arg(long, alias = "framework_sorter", value_enum, default_value_t = SortOrder::Drf)]
     pub framework_sorter: SortOrder,
 
-    /// Socket of a plugin that sets the weights of roles and frameworks, and restricts roles to certain agents.
+    /// Socket of a plugin that sets the weights of roles and frameworks, and restricts roles to
+    /// certain agents.
     #[arg(long, value_name = "unix:///PATH", value_parser = mezzo_plugins::socket_flag)]
     pub allocation_policy: Option<PathBuf>,
 
@@ -56,8 +57,8 @@ pub struct AllocationFlags {
     )]
     pub fair_sharing_excluded_resource_names: Vec<String>,
 
-    /// Minimum size of an offer, as a list of alternatives. An offer must contain the resources of at least one
-    /// alternative. A framework can override the list for its roles.
+    /// Minimum size of an offer, as a list of alternatives. An offer must contain the resources of
+    /// at least one alternative. A framework can override the list for its roles.
     #[arg(long, alias = "min_allocatable_resources", value_name = "RESOURCES|…", default_value = "cpus:0.01|mem:32", value_parser = alternatives)]
     pub min_allocatable_resources: Alternatives,
 
@@ -65,8 +66,8 @@ pub struct AllocationFlags {
     #[arg(long, alias = "filter_gpu_resources", num_args = 0..=1, default_value_t = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub filter_gpu_resources: bool,
 
-    /// Time over which events are batched into one allocation. The first event after an idle period is handled
-    /// immediately.
+    /// Time over which events are batched into one allocation. The first event after an idle period
+    /// is handled immediately.
     #[arg(long, alias = "allocation_interval", default_value = "5ms", value_name = "TIME", value_parser = parse_duration)]
     pub allocation_interval: Duration,
 
@@ -75,19 +76,20 @@ pub struct AllocationFlags {
     #[arg(long, alias = "hold_back", default_value = "30secs", value_name = "TIME", value_parser = parse_duration)]
     pub hold_back: Duration,
 
-    /// Time that a framework waits for an offer that fits its task before it may preempt tasks of preemptible roles.
-    /// Its role must be below its guarantee or have priority. 0secs disables preemption.
+    /// Time that a framework waits for an offer that fits its task before it may preempt tasks of
+    /// preemptible roles. Its role must be below its guarantee or have priority. 0secs disables
+    /// preemption.
     #[arg(long, default_value = "0secs", value_name = "TIME", value_parser = parse_duration)]
     pub preempt_after: Duration,
 
-    /// Time after which the master rescinds an unanswered offer if it fits a task for which another framework waits.
-    /// 0secs disables this.
+    /// Time after which the master rescinds an unanswered offer if it fits a task for which another
+    /// framework waits. 0secs disables this.
     #[arg(long, default_value = "5secs", value_name = "TIME", value_parser = parse_duration)]
     pub rescind_after: Duration,
 }
 
-/// The value of `--min-allocatable-resources`: a list of resource amounts. An offer must contain at least one of these
-/// amounts.
+/// The value of `--min-allocatable-resources`: a list of resource amounts. An offer must contain at
+/// least one of these amounts.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Alternatives(Vec<Quantities>);
 

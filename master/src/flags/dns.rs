@@ -33,7 +33,8 @@ impl std::str::FromStr for ZoneOwner {
 }
 
 impl super::Flags {
-    /// Returns the owner of each bound zone. The built-in schedulers own their zones unless the flag names other owners.
+    /// Returns the owner of each bound zone. The built-in schedulers own their zones unless the
+    /// flag names other owners.
     pub(crate) fn zone_owners(&self) -> BTreeMap<String, Principal> {
         let mut owners = BTreeMap::new();
         for kind in [SchedulerKind::APPS, SchedulerKind::SERVICES] {

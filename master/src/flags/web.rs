@@ -12,13 +12,13 @@ use super::access::AccessError;
 /// Flags that let browsers open the web interface without the proxy of `mezzo ui`.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct WebFlags {
-    /// Address at which browsers reach the web interface, such as `https://mezzo.example.org:5050`. `mezzo ui` then
-    /// prints a link to this address instead of starting a proxy.
+    /// Address at which browsers reach the web interface, such as `https://mezzo.example.org:5050`.
+    /// `mezzo ui` then prints a link to this address instead of starting a proxy.
     #[arg(long, value_name = "URL", value_parser = WebUrl::parse)]
     web_url: Option<WebUrl>,
 
-    /// File with a certificate that browsers trust, and its intermediate CAs (PEM). Only clients that connect to the
-    /// host of --web-url get this certificate.
+    /// File with a certificate that browsers trust, and its intermediate CAs (PEM). Only clients
+    /// that connect to the host of --web-url get this certificate.
     #[arg(long, value_name = "FILE", requires_all = ["web_key", "web_url"])]
     web_cert: Option<PathBuf>,
 

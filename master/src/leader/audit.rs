@@ -17,8 +17,9 @@ use super::spans::Spans;
 pub(crate) struct Audit {
     /// Audit records of the SUBSCRIBE calls whose outcome is not known yet, by event stream.
     subscribing: HashMap<StreamId, AuditGuard>,
-    /// Streams in `subscribing` that have closed. Their audit records are kept until `forget_closed` is called,
-    /// because the core's pending effects may still show whether the SUBSCRIBE succeeded.
+    /// Streams in `subscribing` that have closed. Their audit records are kept until
+    /// `forget_closed` is called, because the core's pending effects may still show whether the
+    /// SUBSCRIBE succeeded.
     closed: Vec<StreamId>,
 }
 
@@ -26,8 +27,8 @@ impl Audit {
     pub(crate) fn input(&mut self, input: &Input) {
         match input {
             Input::Subscribe { stream, call, principal } => {
-                // If the framework did not authenticate, log the principal that it claims. The ACLs use that principal
-                // too.
+                // If the framework did not authenticate, log the principal that it claims. The ACLs
+                // use that principal too.
                 let info = call.subscribe.as_ref().map(|subscribe| &subscribe.framework_info);
                 let claimed = info.and_then(|info| info.principal.as_deref());
                 let principal = principal.as_deref().or(claimed);
@@ -46,7 +47,8 @@ impl Audit {
     pub(crate) fn effect(&mut self, effect: &Effect, spans: &Spans) {
         match effect {
             Effect::Event { stream, event, .. } => self.log_subscription(*stream, event, spans),
-            // Launches are logged at debug level, because there may be tens of thousands per second.
+            // Launches are logged at debug level, because there may be tens of thousands per
+            // second.
             Effect::Agent { message, .. } if tracing::enabled!(target: "mezzo::audit", tracing::Level::DEBUG) =>
             {
                 log_launches(message);
@@ -55,8 +57,9 @@ impl Audit {
         }
     }
 
-    /// Forgets the SUBSCRIBE calls whose streams have closed. Call this only after all pending effects of the core have
-    /// been passed to `effect`, because they may still show whether such a call succeeded.
+    /// Forgets the SUBSCRIBE calls whose streams have closed. Call this only after all pending
+    /// effects of the core have been passed to `effect`, because they may still show whether such a
+    /// call succeeded.
     pub(crate) fn forget_closed(&mut self) {
         for stream in self.closed.drain(..) {
             self.subscribing.remove(&stream);
@@ -113,9 +116,9 @@ fn log_launches(message: &MasterToAgent) {
 mod tests {
     use super::*;
 
-    /// Regression test: if a framework disconnected right after sending a SUBSCRIBE that was refused, the audit log
-    /// recorded the call as interrupted instead of refused. Lines about interrupted calls are not rate-limited, so the
-    /// framework could flood the log.
+    /// Regression test: if a framework disconnected right after sending a SUBSCRIBE that was
+    /// refused, the audit log recorded the call as interrupted instead of refused. Lines about
+    /// interrupted calls are not rate-limited, so the framework could flood the log.
     #[test]
     fn closed_subscription_waits_for_its_outcome() {
         let (mut audit, stream) = (Audit::default(), StreamId(1));

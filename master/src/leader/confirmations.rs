@@ -1,19 +1,21 @@
 //! Linearizable reads (raft's ReadIndex), without relying on clocks.
 //!
-//! The view contains uncommitted changes. So before a reader responds, it waits until those changes are
-//! committed, and until a quorum has confirmed, after the read, that this master is still the leader.
+//! The view contains uncommitted changes. So before a reader responds, it waits until those changes
+//! are committed, and until a quorum has confirmed, after the read, that this master is still the
+//! leader.
 
 use std::collections::VecDeque;
 
 use mezzo_types::Position;
 use tokio::sync::oneshot;
 
-/// Maximum number of leadership confirmations (rounds) in progress at once. The limit is needed because the replicated
-/// log limits its pending reads. At the limit, new readers wait and share the next round.
+/// Maximum number of leadership confirmations (rounds) in progress at once. The limit is needed
+/// because the replicated log limits its pending reads. At the limit, new readers wait and share
+/// the next round.
 const ROUNDS_MAX: usize = 1024;
 
-/// Read requests that wait until the state that they read is committed and a quorum has confirmed that this master
-/// still leads. Readers are confirmed in groups; each group is called a round.
+/// Read requests that wait until the state that they read is committed and a quorum has confirmed
+/// that this master still leads. Readers are confirmed in groups; each group is called a round.
 #[derive(Debug, Default)]
 pub(crate) struct Confirmations {
     /// Readers for which no leadership confirmation has been requested yet.
@@ -28,9 +30,9 @@ pub(crate) struct Confirmations {
 #[derive(Debug)]
 struct Round {
     token: u64,
-    /// The log position that the view had reached when this group of readers was formed. The view is the copy of the
-    /// cluster state that serves reads. The readers may have seen uncommitted changes up to that position, so they wait
-    /// until it is committed.
+    /// The log position that the view had reached when this group of readers was formed. The view
+    /// is the copy of the cluster state that serves reads. The readers may have seen uncommitted
+    /// changes up to that position, so they wait until it is committed.
     view_position: Position,
     confirmed: bool,
     readers: Vec<oneshot::Sender<()>>,
@@ -42,8 +44,8 @@ impl Confirmations {
         self.new_readers.push(reader);
     }
 
-    /// Records that the view, which serves reads, now shows the changes up to log position `position`. These changes
-    /// may not be committed yet.
+    /// Records that the view, which serves reads, now shows the changes up to log position
+    /// `position`. These changes may not be committed yet.
     pub(crate) fn set_view_position(&mut self, position: Position) {
         self.view_position = position;
     }
@@ -52,8 +54,9 @@ impl Confirmations {
         self.view_position
     }
 
-    /// Groups all new readers into one leadership confirmation (a round). Returns the token with which to request the
-    /// confirmation from the log, or `None` if there are no new readers or too many rounds in progress.
+    /// Groups all new readers into one leadership confirmation (a round). Returns the token with
+    /// which to request the confirmation from the log, or `None` if there are no new readers or too
+    /// many rounds in progress.
     pub(crate) fn next_round(&mut self) -> Option<u64> {
         if self.new_readers.is_empty() || self.rounds.len() >= ROUNDS_MAX {
             return None;
@@ -65,8 +68,8 @@ impl Confirmations {
         Some(token)
     }
 
-    /// Records that a quorum has confirmed the leadership for the request with `token`. This also confirms all earlier
-    /// requests.
+    /// Records that a quorum has confirmed the leadership for the request with `token`. This also
+    /// confirms all earlier requests.
     pub(crate) fn confirmed(&mut self, token: u64) {
         for round in self.rounds.iter_mut().take_while(|round| round.token <= token) {
             round.confirmed = true;

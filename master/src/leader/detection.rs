@@ -1,7 +1,7 @@
 //! Connects the failure detector (`mezzo-master-detector`) to the leader loop.
 //!
-//! All inputs of the detector, even its timeouts, queue up behind the agents' messages. So the detector cannot accuse an
-//! agent whose message is only waiting for the loop.
+//! All inputs of the detector, even its timeouts, queue up behind the agents' messages. So the
+//! detector cannot accuse an agent whose message is only waiting for the loop.
 
 use std::future::ready;
 use std::time::Duration;

@@ -1,15 +1,17 @@
 //! Fair order of the messages of several callers.
 //!
-//! Some calls take a thousand times as long as usual. If the master carried out calls in order of arrival, one
-//! framework could hold up all other frameworks. Therefore each caller has its own queue, and the caller whose messages
-//! have taken the least time is served next. This is start-time fair queueing (Goyal, Vin and Cheng 1996), with a
-//! message's processing time in place of a packet's length.
+//! Some calls take a thousand times as long as usual. If the master carried out calls in order of
+//! arrival, one framework could hold up all other frameworks. Therefore each caller has its own
+//! queue, and the caller whose messages have taken the least time is served next. This is
+//! start-time fair queueing (Goyal, Vin and Cheng 1996), with a message's processing time in place
+//! of a packet's length.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::hash::Hash;
 use std::time::Duration;
 
-/// Number of tracked callers above which callers without waiting messages may be forgotten, to limit memory.
+/// Number of tracked callers above which callers without waiting messages may be forgotten, to
+/// limit memory.
 const IDLE_MAX: usize = 1024;
 
 /// The waiting messages of all callers.
@@ -18,10 +20,12 @@ pub(crate) struct FairQueue<C, M> {
     callers: HashMap<C, Queue<M>>,
     /// Callers with waiting messages, ordered by the processing time that they have used.
     waiting: BTreeSet<(Duration, C)>,
-    /// The virtual time of fair queueing: the processing time used by the caller that was served last. New and idle
-    /// callers start from this value, so that they cannot save up credit while they are idle.
+    /// The virtual time of fair queueing: the processing time used by the caller that was served
+    /// last. New and idle callers start from this value, so that they cannot save up credit while
+    /// they are idle.
     virtual_time: Duration,
-    /// The size of `callers` that triggers the next cleanup, which removes all callers without waiting messages.
+    /// The size of `callers` that triggers the next cleanup, which removes all callers without
+    /// waiting messages.
     cleanup_threshold: usize,
 }
 
@@ -55,7 +59,8 @@ impl<C: Clone + Eq + Hash + Ord, M> FairQueue<C, M> {
         queue.messages.push_back(message);
     }
 
-    /// Takes the next message of a caller that is not paused. Messages of one caller keep their order.
+    /// Takes the next message of a caller that is not paused. Messages of one caller keep their
+    /// order.
     pub(crate) fn pop(&mut self, is_paused: impl Fn(&C) -> bool) -> Option<(C, M)> {
         let next = self.waiting.iter().find(|(_, caller)| !is_paused(caller))?.clone();
         let (used, caller) = self.waiting.take(&next)?;
@@ -91,8 +96,8 @@ impl<C: Clone + Eq + Hash + Ord, M> FairQueue<C, M> {
 mod tests {
     use super::*;
 
-    /// Takes `count` messages and returns their callers. Messages of "greedy" cost a second, the rest a
-    /// millisecond.
+    /// Takes `count` messages and returns their callers. Messages of "greedy" cost a second, the
+    /// rest a millisecond.
     fn take(fair_queue: &mut FairQueue<&'static str, u32>, count: usize) -> Vec<&'static str> {
         let mut next = || {
             let (caller, _) = fair_queue.pop(|_| false)?;
@@ -134,9 +139,10 @@ mod tests {
         }
         (0..3000).for_each(|number| fair_queue.push("new", number));
         (0..2).for_each(|number| fair_queue.push("greedy", number));
-        // The queue serves the caller that has used the least processing time. "greedy" has used 10 s. "new" does not
-        // start at zero but at 9 s, the total that "greedy" had when its last message was taken. So "greedy" gets
-        // another turn after "new" has used 1 s, which is 1000 messages.
+        // The queue serves the caller that has used the least processing time. "greedy" has used
+        // 10 s. "new" does not start at zero but at 9 s, the total that "greedy" had when its last
+        // message was taken. So "greedy" gets another turn after "new" has used 1 s, which is 1000
+        // messages.
         assert_eq!(
             take(&mut fair_queue, 1100).iter().filter(|caller| **caller == "greedy").count(),
             1

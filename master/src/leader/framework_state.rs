@@ -53,7 +53,8 @@ impl FrameworkState {
 }
 
 impl<L: Log> Leader<L> {
-    /// Takes the core's next effect. The index of names and the detector follow at once, so that they never lag behind.
+    /// Takes the core's next effect. The index of names and the detector follow at once, so that
+    /// they never lag behind.
     pub(super) fn poll_core(&mut self) -> Option<Effect> {
         let effect = self.core.poll_effect()?;
         if let Effect::View(change) = &effect {
@@ -85,7 +86,8 @@ impl<L: Log> Leader<L> {
         LookupResponse { instances, incomplete }
     }
 
-    /// Returns whether a SUBSCRIBE may reach the core. If it names a lease that has ended, ends its stream instead.
+    /// Returns whether a SUBSCRIBE may reach the core. If it names a lease that has ended, ends its
+    /// stream instead.
     pub(super) fn pass_fence(&mut self, input: &Input) -> bool {
         let Input::Subscribe { stream, call, principal } = input else { return true };
         let Some(fence) = call.subscribe.as_ref().and_then(|subscribe| subscribe.fence.as_ref())

@@ -1,4 +1,5 @@
-//! The handle through which connections talk to the leader loop. It hides the channels and is cheap to clone.
+//! The handle through which connections talk to the leader loop. It hides the channels and is cheap
+//! to clone.
 
 use std::fmt::Debug;
 use std::net::IpAddr;
@@ -25,27 +26,31 @@ use crate::leader::network::{NetworkCall, NetworkMessage};
 use crate::leader::queue::{self, QueueLimits, queue};
 use crate::leader::spans::link_span;
 
-/// Limits of a framework's event queue. A framework that reads so slowly that its queue overflows is disconnected with
-/// an error. The limits are high because a single RECONCILE can queue 100,000 updates.
+/// Limits of a framework's event queue. A framework that reads so slowly that its queue overflows
+/// is disconnected with an error. The limits are high because a single RECONCILE can queue 100,000
+/// updates.
 pub(crate) const STREAM_QUEUE: QueueLimits = QueueLimits { messages: 131_072, bytes: 128 << 20 };
-/// Limits of an agent's message queue. They leave room for the most that one caller can queue before its calls wait
-/// (see `link_backlog.rs`), for messages to executors, and for the messages of other callers.
+/// Limits of an agent's message queue. They leave room for the most that one caller can queue
+/// before its calls wait (see `link_backlog.rs`), for messages to executors, and for the messages
+/// of other callers.
 pub(crate) const LINK_QUEUE: QueueLimits = QueueLimits { messages: 262_144, bytes: 256 << 20 };
 /// Length of an agent's message queue at which messages to executors are dropped.
 pub(crate) const EXECUTOR_MESSAGE_QUEUE: QueueLimits =
     QueueLimits { messages: 32_768, bytes: 32 << 20 };
 /// Capacity of each input channel. When a channel is full, senders wait.
 pub(crate) const INPUT_QUEUE: usize = 4096;
-/// Maximum memory of the decoded agent messages that wait for the leader loop. At the limit, agents wait.
+/// Maximum memory of the decoded agent messages that wait for the leader loop. At the limit, agents
+/// wait.
 const AGENT_INPUT_BYTES_MAX: u32 = 512 << 20;
 
-/// A message to the leader loop: an input for the core, a reply channel, or both. Where a variant has a `charge` field,
-/// it keeps the input's memory reserved in the request budget while the message is queued, even if the caller
-/// disconnects.
+/// A message to the leader loop: an input for the core, a reply channel, or both. Where a variant
+/// has a `charge` field, it keeps the input's memory reserved in the request budget while the
+/// message is queued, even if the caller disconnects.
 #[derive(Debug)]
 pub(crate) enum Message {
     Input(Input),
-    /// A message from an agent. `memory` counts its size towards [`AGENT_INPUT_BYTES_MAX`] until it is dropped.
+    /// A message from an agent. `memory` counts its size towards [`AGENT_INPUT_BYTES_MAX`] until it
+    /// is dropped.
     Agent {
         input: Input,
         memory: OwnedSemaphorePermit,
@@ -67,8 +72,8 @@ pub(crate) enum Message {
         input: Input,
         charge: Option<Arc<Charge>>,
     },
-    /// Asks for a linearizable read. The loop replies once all changes in the view are committed and a quorum has
-    /// confirmed the leadership.
+    /// Asks for a linearizable read. The loop replies once all changes in the view are committed
+    /// and a quorum has confirmed the leadership.
     Confirm(oneshot::Sender<()>),
     State(StateCall),
     Network(NetworkMessage),
@@ -155,8 +160,9 @@ impl Handle {
         (Self { calls, agents, agent_memory, fair_queue_len, next_id, names, charge: None }, inbox)
     }
 
-    /// Returns a handle with which to send one call. `charge` is that call's reservation in the request memory budget.
-    /// The reservation lasts until the handle is dropped and the leader loop has handled the call.
+    /// Returns a handle with which to send one call. `charge` is that call's reservation in the
+    /// request memory budget. The reservation lasts until the handle is dropped and the leader loop
+    /// has handled the call.
     pub(crate) fn charged(&self, charge: Charge) -> Self {
         Self { charge: Some(Arc::new(charge)), ..self.clone() }
     }
@@ -174,7 +180,8 @@ impl Handle {
         self.next_id.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Opens a framework's subscription. Its events arrive on the subscription's receiver until the stream closes.
+    /// Opens a framework's subscription. Its events arrive on the subscription's receiver until the
+    /// stream closes.
     pub(crate) async fn subscribe(
         &self,
         call: Call,
@@ -191,8 +198,8 @@ impl Handle {
         Ok(Subscription { stream, name, events: receiver, handle })
     }
 
-    /// Carries out a call on the subscription that a `Mesos-Stream-Id` names. The caller must be the principal that
-    /// opened this subscription.
+    /// Carries out a call on the subscription that a `Mesos-Stream-Id` names. The caller must be
+    /// the principal that opened this subscription.
     pub(crate) async fn call_by_stream_name(
         &self,
         name: Option<&str>,
@@ -200,8 +207,8 @@ impl Handle {
         call: Call,
         task_infos: Vec<Bytes>,
     ) -> Result<Result<Answer, Refusal>, LeaderGone> {
-        // An unknown `Mesos-Stream-Id` is not an error here. It maps to an id that matches no stream, and the core then
-        // rejects the call for its wrong stream id.
+        // An unknown `Mesos-Stream-Id` is not an error here. It maps to an id that matches no
+        // stream, and the core then rejects the call for its wrong stream id.
         let stream = match name.map(|name| self.names.find(name, principal)).transpose() {
             Ok(stream) => stream,
             Err(refusal) => return Ok(Err(refusal)),
@@ -220,7 +227,8 @@ impl Handle {
             .await
     }
 
-    /// Queues a call without waiting for its result, so that a client can have several calls in progress.
+    /// Queues a call without waiting for its result, so that a client can have several calls in
+    /// progress.
     pub(crate) async fn begin_call(
         &self,
         stream: StreamId,
@@ -303,7 +311,8 @@ impl Handle {
         self.request(|request| Input::Explain { request, subject }).await
     }
 
-    /// Executes a call on the state of frameworks. Call [`confirm`](Self::confirm) before responding.
+    /// Executes a call on the state of frameworks. Call [`confirm`](Self::confirm) before
+    /// responding.
     pub(crate) async fn call_state(
         &self,
         principal: Option<String>,
@@ -331,8 +340,9 @@ impl Handle {
         self.ask(|answer| Message::Lookup { request, answer, charge: self.charge.clone() }).await
     }
 
-    /// Makes a read linearizable: waits until all changes that the read may have seen are committed, and until a quorum
-    /// has confirmed that this master still leads. Call this after reading the state and before responding.
+    /// Makes a read linearizable: waits until all changes that the read may have seen are
+    /// committed, and until a quorum has confirmed that this master still leads. Call this after
+    /// reading the state and before responding.
     pub(crate) async fn confirm(&self) -> Result<(), LeaderGone> {
         self.ask(Message::Confirm).await
     }
@@ -367,8 +377,8 @@ impl Handle {
         .await
     }
 
-    /// Opens a link for an agent. `principal` is the agent's authenticated principal, if any. Messages for the agent
-    /// arrive on the link's receiver until it closes.
+    /// Opens a link for an agent. `principal` is the agent's authenticated principal, if any.
+    /// Messages for the agent arrive on the link's receiver until it closes.
     pub(crate) async fn link(
         &self,
         peer: Option<IpAddr>,
@@ -384,13 +394,13 @@ impl Handle {
         Ok(Link { messages: receiver, sender, span })
     }
 
-    /// Sends an input to the leader loop from a newly spawned task. Used in destructors, which cannot wait for space in
-    /// the channel.
+    /// Sends an input to the leader loop from a newly spawned task. Used in destructors, which
+    /// cannot wait for space in the channel.
     fn send_later(inbox: &mpsc::Sender<Message>, input: Input) {
         let inbox = inbox.clone();
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            // The input reports a closed stream or link. Ignore a send error: it means that the leader loop has ended,
-            // so the report is no longer needed.
+            // The input reports a closed stream or link. Ignore a send error: it means that the
+            // leader loop has ended, so the report is no longer needed.
             runtime.spawn(async move { inbox.send(Message::Input(input)).await.ok() });
         }
     }

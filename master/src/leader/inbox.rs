@@ -1,8 +1,8 @@
 //! The input queues of the leader loop.
 //!
-//! Agents have a separate channel. Otherwise ten thousand agents that register at once would delay the calls of
-//! frameworks, including the acknowledgements that these agents wait for. Frameworks and operators take turns, see
-//! [`FairQueue`].
+//! Agents have a separate channel. Otherwise ten thousand agents that register at once would delay
+//! the calls of frameworks, including the acknowledgements that these agents wait for. Frameworks
+//! and operators take turns, see [`FairQueue`].
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -20,14 +20,15 @@ use crate::leader::handle::Message;
 use crate::leader::link_backlog::{LinkBacklog, Unsent};
 use crate::leader::network::{NetworkCall, NetworkMessage};
 
-/// Maximum memory of one caller's waiting calls. A limit on connections would not bound this memory, because a call
-/// stays queued after its client disconnects. The content of a large call is not counted here, because the global
-/// request memory budget already limits it.
+/// Maximum memory of one caller's waiting calls. A limit on connections would not bound this
+/// memory, because a call stays queued after its client disconnects. The content of a large call is
+/// not counted here, because the global request memory budget already limits it.
 const CALLER_BYTES_MAX: usize = 256 << 20;
 /// Estimated memory of a waiting call without its content.
 const CALL_BYTES: usize = 1024;
 
-/// The identity under which messages are queued in the [`FairQueue`]. Each caller has its own queue.
+/// The identity under which messages are queued in the [`FairQueue`]. Each caller has its own
+/// queue.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 enum Caller {
     /// All connections that authenticated with this principal.
@@ -36,8 +37,8 @@ enum Caller {
     Framework(StreamId),
     /// Calls that are not attributed to a principal or a framework, such as operators' commands.
     Unattributed,
-    /// A principal's calls on its stored state. They have their own queue, so that a lease does not expire while its
-    /// renewal waits behind launches.
+    /// A principal's calls on its stored state. They have their own queue, so that a lease does not
+    /// expire while its renewal waits behind launches.
     State(Option<Principal>),
     /// The DNS lookups of all agents.
     Dns,
@@ -89,15 +90,15 @@ impl Inbox {
         }
     }
 
-    /// Returns the next message, alternating between agents and other senders, or `None` once all handles are
-    /// dropped. Cancel-safe.
+    /// Returns the next message, alternating between agents and other senders, or `None` once all
+    /// handles are dropped. Cancel-safe.
     pub(crate) async fn recv(&mut self) -> Option<Message> {
         loop {
             if let Some(message) = self.try_recv() {
                 return Some(message);
             }
-            // An arm may return `None` without checking the other channel, because both channels close at the same
-            // time: when the last `Handle` is dropped.
+            // An arm may return `None` without checking the other channel, because both channels
+            // close at the same time: when the last `Handle` is dropped.
             tokio::select! {
                 message = self.calls.recv() => self.enqueue(message?),
                 message = self.agents.recv() => {
@@ -141,15 +142,16 @@ impl Inbox {
         }
     }
 
-    /// Charges an outgoing message for an agent to the caller whose call was last taken from the inbox;
-    /// see [`LinkBacklog`].
+    /// Charges an outgoing message for an agent to the caller whose call was last taken from the
+    /// inbox; see [`LinkBacklog`].
     pub(crate) fn count_unsent(&mut self, link: LinkId, bytes: usize) -> Option<Unsent> {
         // Never pause `Unattributed`: unrelated clients share that queue.
         let caller = self.last_caller.as_ref().filter(|caller| **caller != Caller::Unattributed)?;
         Some(self.backlog.add(caller, link, bytes))
     }
 
-    /// Returns the principal that opened a framework stream, or `None` if the framework did not authenticate.
+    /// Returns the principal that opened a framework stream, or `None` if the framework did not
+    /// authenticate.
     pub(crate) fn principal_of(&self, stream: StreamId) -> Option<&str> {
         match self.streams.get(&stream)? {
             Caller::Principal(principal) => Some(principal),
@@ -233,8 +235,8 @@ impl Inbox {
     }
 }
 
-/// Returns the number of bytes that a message counts towards its caller's limit, `CALLER_BYTES_MAX`. Returns 0 for the
-/// kinds of message that must never be refused.
+/// Returns the number of bytes that a message counts towards its caller's limit,
+/// `CALLER_BYTES_MAX`. Returns 0 for the kinds of message that must never be refused.
 fn bytes_of(message: &Message) -> usize {
     match message {
         Message::Request { charge, .. }
@@ -252,8 +254,8 @@ fn bytes_of(message: &Message) -> usize {
     }
 }
 
-/// Rejects a message whose caller has too many waiting calls. A request gets HTTP 503. A SUBSCRIBE is just dropped,
-/// which closes its event stream, so the framework retries.
+/// Rejects a message whose caller has too many waiting calls. A request gets HTTP 503. A SUBSCRIBE
+/// is just dropped, which closes its event stream, so the framework retries.
 fn refuse(message: Message) {
     if let Message::Request { answer, .. } = message {
         let reason = "too many calls of this principal are waiting; try again";
@@ -297,7 +299,8 @@ mod tests {
         assert_eq!(inbox.waiting_bytes.holders(), 0);
     }
 
-    /// Simulates an attack: a principal causes messages to an agent faster than the agent reads them.
+    /// Simulates an attack: a principal causes messages to an agent faster than the agent reads
+    /// them.
     #[tokio::test]
     async fn pauses_only_principal_whose_messages_to_an_agent_pile_up() {
         let (_handle, mut inbox) = Handle::new();
@@ -309,7 +312,8 @@ mod tests {
             inbox.enqueue(call("greedy"));
         }
         let (messages, mut agent) = queue(LINK_QUEUE);
-        // Each call queues as many bytes for the agent as an ACCEPT with launches of the maximum size.
+        // Each call queues as many bytes for the agent as an ACCEPT with launches of the maximum
+        // size.
         let bytes = 48 << 20;
         while inbox.try_recv().is_some() {
             let unsent = inbox.count_unsent(LinkId(1), bytes);

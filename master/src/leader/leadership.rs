@@ -41,8 +41,8 @@ pub(crate) struct SharedState {
     pub(crate) node: NodeIdentity,
     /// Start time of this process, in seconds since 1970.
     pub(crate) start_time: f64,
-    /// Publishes the follower's copy of the cluster state, which serves stale reads (`?stale`) while this master does
-    /// not lead.
+    /// Publishes the follower's copy of the cluster state, which serves stale reads (`?stale`)
+    /// while this master does not lead.
     pub(crate) stale_readers: watch::Sender<Readers>,
     pub(crate) limits: Limits,
     pub(crate) budget: Budget,
@@ -79,8 +79,8 @@ pub(crate) struct Leadership {
 }
 
 impl Leadership {
-    /// Prepares this master to lead in `term`. Builds the leader loop and the API from `standby`, which holds the
-    /// committed state.
+    /// Prepares this master to lead in `term`. Builds the leader loop and the API from `standby`,
+    /// which holds the committed state.
     pub(crate) async fn begin(
         shared: &SharedState,
         replica: Replica,
@@ -204,13 +204,14 @@ impl Leadership {
         let leading = tokio::spawn(leader.run(notifications, heartbeat, stop.clone()));
         role.send_replace(Role::Leading(api, relay.clone(), drivers));
         let outcome = leading.await;
-        // From here on, new requests are told that no leader is known. Open streams were already closed when the loop
-        // ended.
+        // From here on, new requests are told that no leader is known. Open streams were already
+        // closed when the loop ended.
         role.send_replace(Role::Following { leader: None });
         relay.close();
         drop(helpers);
         match outcome {
-            // The process is stopping, so abort the task that applies committed entries instead of waiting for it.
+            // The process is stopping, so abort the task that applies committed entries instead of
+            // waiting for it.
             Ok(Ok(())) if *stop.borrow() => {
                 applying.abort();
                 Err(MasterError::Stopped)
@@ -239,7 +240,8 @@ impl Drop for AbortOnDrop {
 pub(crate) fn master_info(flags: &Flags, node: &NodeIdentity, cluster_id: &str) -> v1::MasterInfo {
     use v1::master_info::capability::Type::{AgentDraining, AgentUpdate, QuotaV2};
     let advertised = node.advertised;
-    // Mesos takes the bytes of the IPv4 address in network order, and reads them as a little-endian integer.
+    // Mesos takes the bytes of the IPv4 address in network order, and reads them as a little-endian
+    // integer.
     let ip = match advertised.ip() {
         std::net::IpAddr::V4(ip) => u32::from_le_bytes(ip.octets()),
         std::net::IpAddr::V6(_) => 0,

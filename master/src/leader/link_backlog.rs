@@ -1,7 +1,8 @@
 //! Back pressure on callers whose messages to an agent pile up.
 //!
-//! A full queue closes the agent's link, which affects all frameworks on that agent. So the master counts the unsent
-//! messages that each caller has caused, and postpones the further calls of a caller that reaches the limit.
+//! A full queue closes the agent's link, which affects all frameworks on that agent. So the master
+//! counts the unsent messages that each caller has caused, and postpones the further calls of a
+//! caller that reaches the limit.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -11,10 +12,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use mezzo_master_core::LinkId;
 use tokio::sync::Notify;
 
-/// Size of one caller's unsent messages to one agent at which the caller's calls wait. The call that reaches the limit
-/// can exceed it by about as much again.
+/// Size of one caller's unsent messages to one agent at which the caller's calls wait. The call
+/// that reaches the limit can exceed it by about as much again.
 const UNSENT_BYTES_MAX: usize = 64 << 20;
-/// Minimum size that a message counts as. This way the limit also bounds the number of small messages.
+/// Minimum size that a message counts as. This way the limit also bounds the number of small
+/// messages.
 const MESSAGE_BYTES_MIN: usize = 1 << 10;
 /// Number of totals above which the totals of zero are removed, to limit memory.
 const IDLE_MAX: usize = 1024;

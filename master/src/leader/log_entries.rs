@@ -1,8 +1,9 @@
 //! Batches the core's commands into entries that fit the replicated log.
 //!
-//! Commands that arrive together share an entry, up to a size limit. A command with a long list of tasks or operations
-//! is split into several commands. A command that is too large and cannot be split is rejected. The outgoing messages
-//! that wait for that command are then not sent, but the master keeps leading.
+//! Commands that arrive together share an entry, up to a size limit. A command with a long list of
+//! tasks or operations is split into several commands. A command that is too large and cannot be
+//! split is rejected. The outgoing messages that wait for that command are then not sent, but the
+//! master keeps leading.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -22,12 +23,12 @@ const ENTRY_BYTES: usize = COMMAND_BYTES_MAX;
 /// Maximum number of bytes that protobuf's tags and lengths add to one list element or command.
 const FRAME_BYTES: usize = 16;
 
-/// Checks that every entry fits into the log. An entry is either at most `ENTRY_BYTES` long or consists of a single
-/// command.
+/// Checks that every entry fits into the log. An entry is either at most `ENTRY_BYTES` long or
+/// consists of a single command.
 const _: () = assert!(COMMAND_BYTES_MAX + 2 * FRAME_BYTES <= MAX_PAYLOAD_BYTES);
 
-/// Limits on the number and total size of the commands that wait to be appended to the log. At either limit, the leader
-/// loop stops taking input.
+/// Limits on the number and total size of the commands that wait to be appended to the log. At
+/// either limit, the leader loop stops taking input.
 const WAITING_MAX: usize = 16_384;
 const WAITING_BYTES_MAX: usize = 32 << 20;
 
@@ -45,8 +46,9 @@ pub(crate) struct TooLarge {
 struct QueuedCommand {
     command: Command,
     bytes: usize,
-    /// The position (sequence number) of the last command that is completely in the log once this command is appended.
-    /// If a large command was split, only its last part has that command's position.
+    /// The position (sequence number) of the last command that is completely in the log once this
+    /// command is appended. If a large command was split, only its last part has that command's
+    /// position.
     last_position: Position,
 }
 
@@ -66,8 +68,8 @@ impl Entries {
         self.waiting.is_empty()
     }
 
-    /// Returns whether the leader loop may take more input. Returns false while too many commands wait to be appended
-    /// to the log.
+    /// Returns whether the leader loop may take more input. Returns false while too many commands
+    /// wait to be appended to the log.
     pub(crate) fn has_room(&self) -> bool {
         self.waiting.len() < WAITING_MAX && self.bytes < WAITING_BYTES_MAX
     }
@@ -75,8 +77,8 @@ impl Entries {
     /// Queues a command for the log. `position` is its sequence number among the core's commands.
     ///
     /// # Errors
-    /// The command contains a record that is too large for the log. An empty command is queued in its place, so that
-    /// the positions of later commands stay valid.
+    /// The command contains a record that is too large for the log. An empty command is queued in
+    /// its place, so that the positions of later commands stay valid.
     pub(crate) fn push(&mut self, position: Position, command: Command) -> Result<(), TooLarge> {
         match &command.command {
             Some(Kind::PutOperations(put))
@@ -119,17 +121,19 @@ impl Entries {
         self.waiting.push_back(QueuedCommand { command, bytes, last_position });
     }
 
-    /// Builds the next log entry from the oldest waiting commands. Returns the entry, the position up to which all
-    /// commands are in the log once the entry is appended, and the entry's size.
+    /// Builds the next log entry from the oldest waiting commands. Returns the entry, the position
+    /// up to which all commands are in the log once the entry is appended, and the entry's size.
     ///
-    /// If several commands write the record of the same agent, the entry keeps only the last record. That is safe
-    /// because an entry is applied atomically. It saves space because every change of an agent's resources rewrites the
-    /// whole record, and one call can cause thousands of changes.
+    /// If several commands write the record of the same agent, the entry keeps only the last
+    /// record. That is safe because an entry is applied atomically. It saves space because every
+    /// change of an agent's resources rewrites the whole record, and one call can cause thousands
+    /// of changes.
     pub(crate) fn next(&mut self) -> Option<(CommandBatch, Position, usize)> {
         let mut bytes = 0;
         let mut last_position = None;
         let mut commands = Vec::with_capacity(self.waiting.len());
-        // For each agent: the index in `commands` and the size of the latest command that writes the agent's record.
+        // For each agent: the index in `commands` and the size of the latest command that writes
+        // the agent's record.
         let mut agents = HashMap::<String, (usize, usize)>::new();
         while let Some(next) = self.waiting.front() {
             let agent = written_agent_id(&next.command);
@@ -164,8 +168,8 @@ fn written_agent_id(command: &Command) -> Option<&str> {
     }
 }
 
-/// Splits a command that holds a long list into several commands that each fit into a log entry. Returns `None` if the
-/// command must be atomic, or if a single element is too large.
+/// Splits a command that holds a long list into several commands that each fit into a log entry.
+/// Returns `None` if the command must be atomic, or if a single element is too large.
 fn split(command: Command) -> Option<Vec<Command>> {
     let parts: Vec<Kind> = match command.command? {
         Kind::PlaceTasks(PlaceTasks { placements }) => {
@@ -203,8 +207,8 @@ fn split(command: Command) -> Option<Vec<Command>> {
     Some(parts.into_iter().map(|kind| Command { command: Some(kind) }).collect())
 }
 
-/// Splits `elements` into consecutive lists, each small enough for one command. Returns `None` if a single element is
-/// too large.
+/// Splits `elements` into consecutive lists, each small enough for one command. Returns `None` if a
+/// single element is too large.
 fn chunks<E>(elements: Vec<E>, length: impl Fn(&E) -> usize) -> Option<Vec<Vec<E>>> {
     let mut chunks = Vec::new();
     let mut chunk = Vec::new();

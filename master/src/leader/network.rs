@@ -1,7 +1,7 @@
 //! Connects the cluster network (`mezzo-master-state`) to the leader loop.
 //!
-//! The loop puts each committed change into the `feeds` once. The stream of each agent reads them in its own task, with a
-//! `reader`.
+//! The loop puts each committed change into the `feeds` once. The stream of each agent reads them
+//! in its own task, with a `reader`.
 
 mod feeds;
 mod reader;

@@ -1,5 +1,5 @@
-//! Holds outgoing messages until the log position they depend on is committed. Keeps their order per
-//! destination.
+//! Holds outgoing messages until the log position they depend on is committed. Keeps their order
+//! per destination.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
@@ -12,19 +12,21 @@ use mezzo_types::Position;
 pub(crate) enum Destination {
     Stream(StreamId),
     Link(LinkId),
-    /// A second queue to an agent, for acknowledgements of terminal status updates. Such an acknowledgement is sent
-    /// only after the task's removal from the registry is committed. The master delays removals to batch them, so in
-    /// the normal queue the acknowledgement would hold up the messages behind it.
+    /// A second queue to an agent, for acknowledgements of terminal status updates. Such an
+    /// acknowledgement is sent only after the task's removal from the registry is committed. The
+    /// master delays removals to batch them, so in the normal queue the acknowledgement would hold
+    /// up the messages behind it.
     ///
-    /// The outbox releases the messages of both queues in the order of their log positions. So the acknowledgement is
-    /// still sent after earlier kills of the task, and before a later launch with the same task id.
+    /// The outbox releases the messages of both queues in the order of their log positions. So the
+    /// acknowledgement is still sent after earlier kills of the task, and before a later launch
+    /// with the same task id.
     Removals(LinkId),
     Request(RequestId),
 }
 
 impl Destination {
-    /// Chooses the queue for a message to an agent. `after` is the log position that must be committed before the
-    /// message is sent.
+    /// Chooses the queue for a message to an agent. `after` is the log position that must be
+    /// committed before the message is sent.
     pub(crate) fn for_agent_message(
         link: LinkId,
         message: &MasterToAgent,
@@ -40,12 +42,14 @@ impl Destination {
     }
 }
 
-/// Holds messages until they may be sent. The cost per message is O(log n) in the waiting destinations.
+/// Holds messages until they may be sent. The cost per message is O(log n) in the waiting
+/// destinations.
 #[derive(Debug)]
 pub(crate) struct Outbox<M> {
     committed: Position,
     waiting: HashMap<Destination, VecDeque<(Position, M)>>,
-    /// Destinations that have waiting messages, keyed by the log position that their first message waits for.
+    /// Destinations that have waiting messages, keyed by the log position that their first message
+    /// waits for.
     heads: BTreeMap<Position, Vec<Destination>>,
 }
 
@@ -72,8 +76,8 @@ impl<M> Outbox<M> {
         }
     }
 
-    /// Records a commit up to `position`. Returns the released messages, in the same order as if each position had been
-    /// committed separately.
+    /// Records a commit up to `position`. Returns the released messages, in the same order as if
+    /// each position had been committed separately.
     pub(crate) fn committed(&mut self, position: Position) -> Vec<(Destination, M)> {
         self.committed = self.committed.max(position);
         let mut released = Vec::new();
@@ -151,7 +155,8 @@ mod tests {
             (removals, 3, "acknowledge t"),
             (B, 4, "launch t"),
         ];
-        // Run once with the first message in the `Removals` queue, and once with the first message in the normal queue.
+        // Run once with the first message in the `Removals` queue, and once with the first message
+        // in the normal queue.
         for messages in [&messages[..], &messages[1..]] {
             let mut outbox = Outbox::default();
             let mut expected = Vec::new();

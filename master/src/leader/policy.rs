@@ -1,5 +1,5 @@
-//! Connects the allocation policy plugin to the leader loop. The loop never waits for the plugin, and receives only
-//! validated policies.
+//! Connects the allocation policy plugin to the leader loop. The loop never waits for the plugin,
+//! and receives only validated policies.
 
 use mezzo_master_allocator::{Policy, PolicyError};
 use mezzo_master_core::{Answer, Input};
@@ -30,8 +30,8 @@ impl PolicyTarget for Handle {
     async fn apply(&self, policy: AllocationPolicy) -> Result<(), PolicyError> {
         let Ok(parsed) = spawn_blocking(|| Policy::from_proto(policy)).await else { return Ok(()) };
         let policy = Box::new(parsed?);
-        // Wait for the answer, so that policies cannot pile up in the inbox. If the loop has ended, the next leader gets
-        // its own policy.
+        // Wait for the answer, so that policies cannot pile up in the inbox. If the loop has ended,
+        // the next leader gets its own policy.
         let _ = self.request(|request| Input::Policy { request, policy }).await;
         Ok(())
     }

@@ -12,14 +12,16 @@ use crate::leader::link_backlog::Unsent;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct QueueLimits {
     pub(crate) messages: usize,
-    /// Maximum total size of the messages in bytes. As an exception, an empty queue accepts one message that is larger.
+    /// Maximum total size of the messages in bytes. As an exception, an empty queue accepts one
+    /// message that is larger.
     pub(crate) bytes: usize,
 }
 
 /// Number of message slots that an empty queue keeps allocated after a burst.
 const RETAINED_CAPACITY: usize = 64;
 
-/// The sending end, which the leader loop holds. After it is dropped, the receiver still gets the queued messages.
+/// The sending end, which the leader loop holds. After it is dropped, the receiver still gets the
+/// queued messages.
 #[derive(Debug)]
 pub(crate) struct Sender<M> {
     shared: Arc<Shared<M>>,
@@ -40,15 +42,17 @@ struct Shared<M> {
 
 #[derive(Debug)]
 struct QueueState<M> {
-    /// The messages with their sizes in bytes. A message struct takes kilobytes, so it is boxed to keep the slots of
-    /// the `VecDeque` small. Otherwise the unused slots of tens of thousands of queues would waste memory.
+    /// The messages with their sizes in bytes. A message struct takes kilobytes, so it is boxed to
+    /// keep the slots of the `VecDeque` small. Otherwise the unused slots of tens of thousands of
+    /// queues would waste memory.
     messages: VecDeque<(usize, Box<M>, Option<Unsent>)>,
     bytes: usize,
     /// True once the sender or the receiver has been dropped.
     closed: bool,
 }
 
-/// Number and total size of the queued messages. Also the error that `send` returns if the queue is full.
+/// Number and total size of the queued messages. Also the error that `send` returns if the queue is
+/// full.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct QueueUsage {
     pub(crate) messages: usize,
@@ -70,13 +74,14 @@ pub(crate) fn queue<M>(limits: QueueLimits) -> (Sender<M>, Receiver<M>) {
 }
 
 impl<M> Sender<M> {
-    /// Queues a message of size `bytes`. If the peer has disconnected, discards the message and returns `Ok`: the
-    /// leader loop learns of the disconnect through a separate input.
+    /// Queues a message of size `bytes`. If the peer has disconnected, discards the message and
+    /// returns `Ok`: the leader loop learns of the disconnect through a separate input.
     pub(crate) fn send(&self, message: Box<M>, bytes: usize) -> Result<(), QueueUsage> {
         self.send_counted(message, bytes, None)
     }
 
-    /// Queues a message like [`Self::send`], and keeps `unsent` until the message leaves the queue or the queue closes.
+    /// Queues a message like [`Self::send`], and keeps `unsent` until the message leaves the queue
+    /// or the queue closes.
     pub(crate) fn send_counted(
         &self,
         message: Box<M>,
@@ -118,8 +123,8 @@ impl<M> Sender<M> {
         QueueUsage { messages: state.messages.len(), bytes: state.bytes }
     }
 
-    /// Discards the queued messages, queues `last` instead, and closes the queue. The messages are discarded because a
-    /// slow peer could otherwise keep them in memory indefinitely.
+    /// Discards the queued messages, queues `last` instead, and closes the queue. The messages are
+    /// discarded because a slow peer could otherwise keep them in memory indefinitely.
     pub(crate) fn end_with(self, last: Option<Box<M>>) {
         let mut state = self.shared.state.lock();
         if !state.closed {
@@ -133,7 +138,8 @@ impl<M> Drop for Sender<M> {
     fn drop(&mut self) {
         let mut state = self.shared.state.lock();
         state.closed = true;
-        // The peer may never read the remaining messages, so they must not keep their callers paused.
+        // The peer may never read the remaining messages, so they must not keep their callers
+        // paused.
         for (_, _, unsent) in &mut state.messages {
             *unsent = None;
         }

@@ -5,7 +5,8 @@ use mezzo_access::json_or_file;
 use mezzo_master_core::{CallRate, CallRates};
 use serde::Deserialize;
 
-/// The JSON of the flag. Unlike Mesos, rejects unknown fields, so that a typo cannot disable a limit.
+/// The JSON of the flag. Unlike Mesos, rejects unknown fields, so that a typo cannot disable a
+/// limit.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct RateLimits {

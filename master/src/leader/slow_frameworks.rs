@@ -1,5 +1,5 @@
-//! Handles frameworks that do not read their events. Each queue has its own limit; this module also limits
-//! their total size.
+//! Handles frameworks that do not read their events. Each queue has its own limit; this module also
+//! limits their total size.
 
 use std::collections::BTreeMap;
 
@@ -12,31 +12,33 @@ use prost::Message as _;
 use super::{Leader, Log};
 use crate::leader::queue::QueueUsage;
 
-/// Memory limit for the queued events of all frameworks. Beyond it, frameworks are disconnected; see
-/// [`streams_to_end`].
+/// Memory limit for the queued events of all frameworks. Beyond it, frameworks are disconnected;
+/// see [`streams_to_end`].
 const EVENTS_BYTES_MAX: usize = 256 << 20;
 
-/// The total size of all event queues is checked each time this many bytes of events have been queued. It is not
-/// checked more often because a check visits every framework.
+/// The total size of all event queues is checked each time this many bytes of events have been
+/// queued. It is not checked more often because a check visits every framework.
 const MEASURE_INTERVAL_BYTES: usize = 16 << 20;
 
-/// Returns whether the event comes from an agent and can safely be dropped: executor messages are best effort, and
-/// agents resend status updates until they are acknowledged. Dropping such events keeps an agent from overflowing a
-/// framework's queue, which would end the subscription.
+/// Returns whether the event comes from an agent and can safely be dropped: executor messages are
+/// best effort, and agents resend status updates until they are acknowledged. Dropping such events
+/// keeps an agent from overflowing a framework's queue, which would end the subscription.
 fn may_be_dropped(event: &Event) -> bool {
     let update = event.update.as_ref();
     event.message.is_some() || update.is_some_and(|update| update.status.uuid.is_some())
 }
 
-/// Maximum encoded size of an event: the default message size limit of gRPC clients, minus the five bytes that
-/// `ConnectResponse` adds. A client ends its subscription if it receives a larger event. Without this limit, an agent
-/// could disconnect a framework again and again by sending huge status updates.
+/// Maximum encoded size of an event: the default message size limit of gRPC clients, minus the five
+/// bytes that `ConnectResponse` adds. A client ends its subscription if it receives a larger event.
+/// Without this limit, an agent could disconnect a framework again and again by sending huge status
+/// updates.
 const EVENT_BYTES_MAX: usize = (4 << 20) - 5;
 
 /// Length to which `TaskStatus.message` is truncated if the status update is too large to send.
 const MESSAGE_BYTES_MAX: usize = 64 << 10;
 
-/// Makes an event small enough for all clients. Returns its encoded length, or `None` if it cannot be sent.
+/// Makes an event small enough for all clients. Returns its encoded length, or `None` if it cannot
+/// be sent.
 fn shrink_to_limit(event: &mut Event) -> Option<usize> {
     let bytes = event.encoded_len();
     if bytes <= EVENT_BYTES_MAX {
@@ -52,8 +54,8 @@ fn shrink_to_limit(event: &mut Event) -> Option<usize> {
         status.labels = None;
         status.plugin_labels = None;
     }
-    // If the update is still too large, keep only the message and the essential fields. An executor can also make other
-    // fields huge, such as `container_status`.
+    // If the update is still too large, keep only the message and the essential fields. An executor
+    // can also make other fields huge, such as `container_status`.
     if event.encoded_len() > EVENT_BYTES_MAX
         && let Some(update) = &mut event.update
     {
@@ -63,8 +65,9 @@ fn shrink_to_limit(event: &mut Event) -> Option<usize> {
     event.message.is_none().then(|| event.encoded_len())
 }
 
-/// Estimates the memory of a queued event whose encoding has `encoded` bytes. A `TaskStatus` is measured separately,
-/// because an executor can fill it with lists that take sixty times as much memory as their encoding.
+/// Estimates the memory of a queued event whose encoding has `encoded` bytes. A `TaskStatus` is
+/// measured separately, because an executor can fill it with lists that take sixty times as much
+/// memory as their encoding.
 fn queued_bytes(event: &Event, encoded: usize) -> usize {
     let status = event.update.as_ref().map_or(0, |update| status_bytes(&update.status));
     size_of::<Event>() + encoded.max(status)
@@ -80,8 +83,9 @@ struct Backlog<'a> {
 
 /// Returns the streams to end so that the remaining backlogs fit into [`EVENTS_BYTES_MAX`].
 ///
-/// The principal that uses the most memory loses its largest backlog first. Otherwise a principal could fill the memory
-/// with many small backlogs, and a short burst of events would then disconnect another principal's framework.
+/// The principal that uses the most memory loses its largest backlog first. Otherwise a principal
+/// could fill the memory with many small backlogs, and a short burst of events would then
+/// disconnect another principal's framework.
 fn streams_to_end(mut backlogs: Vec<Backlog<'_>>) -> Vec<(StreamId, QueueUsage)> {
     let mut total: usize = backlogs.iter().map(|backlog| backlog.waiting.bytes).sum();
     backlogs.sort_unstable_by_key(|backlog| backlog.waiting.bytes);
@@ -164,8 +168,8 @@ mod tests {
 
     use super::*;
 
-    /// Simulates an attack: a principal fills the memory with small backlogs, so that a burst of events gives another
-    /// principal's framework the largest backlog.
+    /// Simulates an attack: a principal fills the memory with small backlogs, so that a burst of
+    /// events gives another principal's framework the largest backlog.
     #[test]
     fn ends_streams_of_principal_that_uses_most_memory() {
         let backlog = |stream, principal, mebibytes: usize| Backlog {

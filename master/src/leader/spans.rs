@@ -1,7 +1,7 @@
 //! The spans that name the agent or the framework in the log lines about a connection.
 //!
-//! A span is entered only to write a line, so the messages of many agents do not pay for it. Its level is ERROR,
-//! because a filter that hides a span also removes the span's fields from warnings.
+//! A span is entered only to write a line, so the messages of many agents do not pay for it. Its
+//! level is ERROR, because a filter that hides a span also removes the span's fields from warnings.
 
 use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
@@ -11,7 +11,8 @@ use mezzo_proto::internal::v1::master_to_agent::Message;
 use tracing::span::EnteredSpan;
 use tracing::{Span, error_span, field};
 
-/// Creates the span of an agent's link, which the leader loop shares with the tasks of the connection.
+/// Creates the span of an agent's link, which the leader loop shares with the tasks of the
+/// connection.
 pub(super) fn link_span(peer: Option<IpAddr>, principal: Option<&str>) -> Span {
     let peer = peer.map(field::display);
     error_span!(parent: None, "agent_link", peer, principal, agent = field::Empty)
@@ -21,8 +22,8 @@ pub(super) fn link_span(peer: Option<IpAddr>, principal: Option<&str>) -> Span {
 #[derive(Debug, Default)]
 pub(crate) struct Spans {
     links: HashMap<LinkId, Span>,
-    /// The links whose span has no agent id yet. The logger appends every recorded value, so repeated registrations on
-    /// one link must not record the id again.
+    /// The links whose span has no agent id yet. The logger appends every recorded value, so
+    /// repeated registrations on one link must not record the id again.
     unregistered: HashSet<LinkId>,
     streams: HashMap<StreamId, Span>,
 }
@@ -48,7 +49,8 @@ impl Spans {
         self.streams.remove(&stream);
     }
 
-    /// Adds the id to the span if `effect` admits an agent or a framework. A refused peer cannot put its claimed id there.
+    /// Adds the id to the span if `effect` admits an agent or a framework. A refused peer cannot
+    /// put its claimed id there.
     pub(super) fn record_id(&mut self, effect: &Effect) {
         match effect {
             Effect::Agent { link, message, .. } => {
@@ -64,7 +66,8 @@ impl Spans {
                 if let Some(subscribed) = &event.subscribed
                     && let Some(span) = self.streams.get(stream)
                 {
-                    // The logger quotes strings. A framework can choose its id, and must not forge fields of audit lines.
+                    // The logger quotes strings. A framework can choose its id, and must not forge
+                    // fields of audit lines.
                     span.record("framework", subscribed.framework_id.value.as_str());
                 }
             }

@@ -31,7 +31,8 @@ impl Log for SilentLog {
     }
 }
 
-/// Returns a leader that starts from `registry`, and the view (the read-only copy of the state) that it updates.
+/// Returns a leader that starts from `registry`, and the view (the read-only copy of the state)
+/// that it updates.
 fn leader(registry: &Registry) -> (Leader<SilentLog>, View) {
     let clock = Clock::start();
     let standby = Standby::new(&Flags::from_args(&[]), clock, registry);
@@ -50,7 +51,8 @@ fn recovered_settings_are_visible_immediately() {
     assert_eq!(view.settings().weights(&unrestricted()).len(), 1);
 }
 
-/// Regression test: many frameworks with unread events, each within its own limit, used 1.2 GB of the master's memory.
+/// Regression test: many frameworks with unread events, each within its own limit, used 1.2 GB of
+/// the master's memory.
 #[test]
 fn disconnects_frameworks_with_largest_backlog_first() {
     let (mut leader, _) = leader(&Registry::default());
@@ -72,8 +74,8 @@ fn disconnects_frameworks_with_largest_backlog_first() {
     }
     assert!(leader.streams.contains_key(&small_stream));
     let waiting = leader.streams.values().map(|events| events.waiting().bytes).sum::<usize>();
-    // The total size of the queued events is checked only after every 16 MiB, so it can exceed the limit of 256 MiB by
-    // that much.
+    // The total size of the queued events is checked only after every 16 MiB, so it can exceed the
+    // limit of 256 MiB by that much.
     assert!((200 << 20..272 << 20).contains(&waiting), "{waiting} bytes wait");
     let received_error = |reader: &mut queue::Receiver<Event>| {
         let event = reader.recv().now_or_never().flatten();
@@ -88,8 +90,8 @@ fn disconnects_frameworks_with_largest_backlog_first() {
     );
 }
 
-/// Executor messages and status updates are dropped when a framework's queue is half full. Otherwise an agent could end
-/// the subscription of any framework by flooding it.
+/// Executor messages and status updates are dropped when a framework's queue is half full.
+/// Otherwise an agent could end the subscription of any framework by flooding it.
 #[test]
 fn messages_and_updates_of_agents_do_not_fill_the_queue_of_a_framework() {
     let (mut leader, _) = leader(&Registry::default());
@@ -104,7 +106,8 @@ fn messages_and_updates_of_agents_do_not_fill_the_queue_of_a_framework() {
         leader.deliver_event(stream, Box::new(Event { message, ..Event::default() }));
         leader.deliver_event(stream, Box::new(update(Some(Bytes::from_static(&[7; 16])))));
     }
-    // An update without a UUID comes from the master and is never resent, so it must not be dropped.
+    // An update without a UUID comes from the master and is never resent, so it must not be
+    // dropped.
     leader.deliver_event(stream, Box::new(update(None)));
     let mut received = Vec::new();
     while let Some(Some(event)) = reader.recv().now_or_never() {

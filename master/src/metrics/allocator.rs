@@ -1,5 +1,5 @@
-//! Measures the timing of allocation runs. A wrapper does this, because the allocator does no I/O and so reads no
-//! clock.
+//! Measures the timing of allocation runs. A wrapper does this, because the allocator does no I/O
+//! and so reads no clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -15,7 +15,8 @@ use mezzo_types::{
     AgentId, Conversion, ConversionError, FrameworkId, Now, OfferId, Quantities, Resources,
 };
 
-/// Allocator wrapper that measures how long each allocation run takes, and how long after its due time the run starts.
+/// Allocator wrapper that measures how long each allocation run takes, and how long after its due
+/// time the run starts.
 pub(crate) struct TimedAllocator {
     inner: HierarchicalAllocator,
     runs: Counter,

@@ -18,15 +18,18 @@ const RESOURCES: [&str; 4] = ["cpus", "gpus", "mem", "disk"];
 /// The resources that the Mesos allocator has gauges for.
 pub(super) const ALLOCATOR_RESOURCES: [&str; 3] = ["cpus", "mem", "disk"];
 
-/// Maximum number of frameworks for which per-framework metrics are reported. Each framework adds about seventy
-/// metrics. With more frameworks, all per-framework metrics are omitted to keep responses small.
+/// Maximum number of frameworks for which per-framework metrics are reported. Each framework adds
+/// about seventy metrics. With more frameworks, all per-framework metrics are omitted to keep
+/// responses small.
 const FRAMEWORKS_MAX: usize = 256;
 
-/// Maximum number of roles for which per-role metrics are reported. Each role adds about a dozen metrics.
+/// Maximum number of roles for which per-role metrics are reported. Each role adds about a dozen
+/// metrics.
 const ROLES_MAX: usize = 1024;
 
 /// Registers metrics for resources, frameworks, roles and event subscribers. The resources named in
-/// `excluded_from_shares` are ignored when the dominant share (DRF) of a framework or role is computed.
+/// `excluded_from_shares` are ignored when the dominant share (DRF) of a framework or role is
+/// computed.
 pub(crate) fn register_view(
     metrics: &Metrics,
     view: View,
@@ -130,8 +133,8 @@ pub(super) fn amount(amounts: &Quantities, name: &str) -> f64 {
     amounts.get(&name.into()).to_f64()
 }
 
-/// Reports a framework's metrics. `counts` holds the framework's call and event counters. It is `None` if the framework
-/// has not subscribed since this master became the leader.
+/// Reports a framework's metrics. `counts` holds the framework's call and event counters. It is
+/// `None` if the framework has not subscribed since this master became the leader.
 fn read_framework(
     framework: &FrameworkFigures,
     share: f64,
@@ -188,8 +191,8 @@ pub(super) fn operation_name(number: i32) -> Option<&'static str> {
     OperationType::try_from(number).ok().map(|kind| kind.as_str_name())
 }
 
-/// Percent-encodes a name as Mesos does in metric names: special URL characters, control characters and
-/// non-ASCII bytes.
+/// Percent-encodes a name as Mesos does in metric names: special URL characters, control characters
+/// and non-ASCII bytes.
 fn encode(name: &str) -> String {
     let mut encoded = String::with_capacity(name.len());
     for byte in name.bytes() {

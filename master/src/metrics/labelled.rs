@@ -1,5 +1,5 @@
-//! Per-framework and per-role metrics for Prometheus. The framework or role is a label, not part of the metric's name,
-//! so the number of metric names is constant.
+//! Per-framework and per-role metrics for Prometheus. The framework or role is a label, not part of
+//! the metric's name, so the number of metric names is constant.
 
 use mezzo_master_core::FrameworkCounts;
 use mezzo_proto::v1::TaskState;

@@ -10,28 +10,29 @@ use mezzo_telemetry::Readings;
 
 /// Mesos counters that are always 0 in Mezzo.
 const ALWAYS_ZERO: [&str; 8] = [
-    // Mesos counts the messages that a master discards before it is the leader and has recovered. Mezzo answers such
-    // requests with a redirect or an error, so it discards nothing.
+    // Mesos counts the messages that a master discards before it is the leader and has recovered.
+    // Mezzo answers such requests with a redirect or an error, so it discards nothing.
     "master/dropped_messages",
     // Sent only by pre-v1 drivers; v1 frameworks close their stream instead.
     "master/messages_deactivate_framework",
-    // Mesos counts its SASL authentication messages here. Mezzo authenticates the HTTP or gRPC request instead.
+    // Mesos counts its SASL authentication messages here. Mezzo authenticates the HTTP or gRPC
+    // request instead.
     "master/messages_authenticate",
-    // Mezzo has no such message: agents report their resources when they register, and report later changes as results
-    // of operations.
+    // Mezzo has no such message: agents report their resources when they register, and report later
+    // changes as results of operations.
     "master/messages_update_slave",
-    // Mesos removes an agent when a new agent registers from the same address. Mezzo lets the old agent time out
-    // instead.
+    // Mesos removes an agent when a new agent registers from the same address. Mezzo lets the old
+    // agent time out instead.
     "master/slave_removals/reason_registered",
-    // These three counters are always 0 in Mesos too, because Mesos now marks agents unreachable instead of shutting
-    // them down.
+    // These three counters are always 0 in Mesos too, because Mesos now marks agents unreachable
+    // instead of shutting them down.
     "master/slave_shutdowns_scheduled",
     "master/slave_shutdowns_completed",
     "master/slave_shutdowns_canceled",
 ];
 
-/// Operation states that Mesos has metrics for. `unreachable` is missing, because operations keep their state
-/// when their agent becomes unreachable.
+/// Operation states that Mesos has metrics for. `unreachable` is missing, because operations keep
+/// their state when their agent becomes unreachable.
 const OPERATION_STATES: [(OperationState, &str); 7] = [
     (OperationState::OperationPending, "pending"),
     (OperationState::OperationRecovering, "recovering"),
@@ -99,8 +100,8 @@ pub(super) fn read(statistics: &Statistics, readings: &mut Readings) {
     read_operations(statistics, readings);
 }
 
-/// Reports counters such as `master/task_lost/source_master/reason_slave_removed`. As in Mesos, each appears on
-/// first use.
+/// Reports counters such as `master/task_lost/source_master/reason_slave_removed`. As in Mesos,
+/// each appears on first use.
 fn read_endings(statistics: &Statistics, readings: &mut Readings) {
     for ((state, source, reason), count) in statistics.endings.iter() {
         let (Ok(state), Ok(source), Ok(reason)) =
@@ -119,8 +120,9 @@ fn pre_v1_name(name: &str) -> String {
     name.to_lowercase().replace("_agent", "_slave")
 }
 
-/// Reports the number of offer operations in each state. As in Mesos, these metrics are gauges, because they can
-/// decrease: for example, when an operation is removed before it reaches a terminal state.
+/// Reports the number of offer operations in each state. As in Mesos, these metrics are gauges,
+/// because they can decrease: for example, when an operation is removed before it reaches a
+/// terminal state.
 fn read_operations(statistics: &Statistics, readings: &mut Readings) {
     let mut totals = [0; OPERATION_STATES.len()];
     for number in (1..).take(OPERATION_TYPES - 1).chain([OperationType::Resize as i32]) {

@@ -16,14 +16,15 @@ const SIZE_CACHE_TTL: Duration = Duration::from_secs(60);
 /// Metrics that the leader loop updates.
 #[derive(Debug, Clone)]
 pub(crate) struct Meters {
-    /// Number of notifications from the replicated log (commits and read confirmations) that the leader loop has not
-    /// processed yet.
+    /// Number of notifications from the replicated log (commits and read confirmations) that the
+    /// leader loop has not processed yet.
     pub(crate) dispatches: Gauge,
     /// Number of commands that are not appended to the log yet.
     pub(crate) queued: Gauge,
     /// Size of the state that frameworks have stored.
     pub(crate) framework_state: Gauge,
-    /// Time from appending a log entry until the leader loop learns that the entry is committed and applied.
+    /// Time from appending a log entry until the leader loop learns that the entry is committed and
+    /// applied.
     pub(crate) store: Timer,
 }
 
@@ -79,7 +80,8 @@ struct SizeState {
 }
 
 impl SizeCache {
-    /// Returns the cached size of the registry. If that value is stale, starts a new measurement in the background.
+    /// Returns the cached size of the registry. If that value is stale, starts a new measurement in
+    /// the background.
     fn cached(&self) -> Option<u64> {
         let mut state = self.state.lock();
         let stale =
@@ -103,7 +105,8 @@ impl SizeCache {
         match result {
             Ok(bytes) => state.bytes = Some(bytes),
             Err(error) => {
-                // The measurement failed, so omit the registry size from the metrics instead of reporting an old value.
+                // The measurement failed, so omit the registry size from the metrics instead of
+                // reporting an old value.
                 state.bytes = None;
                 tracing::warn!(error = %mezzo_telemetry::chain(&error), "could not read the registry's size");
             }

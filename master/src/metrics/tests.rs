@@ -19,7 +19,8 @@ use super::*;
 use crate::leader::handle::Handle;
 use crate::view::View;
 
-/// Test fixture: a master's core (its state machine) with all metrics registered, and without a network.
+/// Test fixture: a master's core (its state machine) with all metrics registered, and without a
+/// network.
 struct Fixture {
     metrics: Metrics,
     core: Master,
@@ -80,8 +81,8 @@ impl Fixture {
         let call = Box::new(call);
         self.input(Input::Subscribe { stream: StreamId(2), call, principal: None });
         while let Some(due) = self.core.poll_timeout() {
-            // Run only the timers that are due within 100 ms. The allocation timer, which produces the offer, is among
-            // them.
+            // Run only the timers that are due within 100 ms. The allocation timer, which produces
+            // the offer, is among them.
             if due > self.clock.now().plus(Duration::from_millis(100)) {
                 break;
             }
@@ -96,7 +97,8 @@ impl Fixture {
     }
 }
 
-/// Metrics that mesos_exporter and Mesos dashboards read. A missing metric breaks a collector of the exporter.
+/// Metrics that mesos_exporter and Mesos dashboards read. A missing metric breaks a collector of
+/// the exporter.
 const REQUIRED_METRICS: &str = "
     master/{cpus,mem,disk,gpus}_{total,used,percent}
     master/{cpus,mem,disk,gpus}_revocable_{total,used,percent}

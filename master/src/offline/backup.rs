@@ -1,8 +1,9 @@
 //! The backup file format, from which a single-master cluster can be restored.
 //!
-//! The first line is a JSON header, which `head -1` shows. The records follow, with big-endian numbers: index
-//! of the column family in the header (1 byte), key length and value length (4 bytes each), key, value. The
-//! trailer is the byte 0xff, the number of records (8 bytes) and the SHA-256 of all preceding bytes.
+//! The first line is a JSON header, which `head -1` shows. The records follow, with big-endian
+//! numbers: index of the column family in the header (1 byte), key length and value length (4 bytes
+//! each), key, value. The trailer is the byte 0xff, the number of records (8 bytes) and the SHA-256
+//! of all preceding bytes.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -67,8 +68,8 @@ pub struct BackupHeader {
     /// File format version.
     mezzo_backup: u32,
     pub cluster_id: String,
-    /// Index of the last log entry that the backup includes. The next field, `term`, is a raft term that the master had
-    /// reached by the time of the backup.
+    /// Index of the last log entry that the backup includes. The next field, `term`, is a raft term
+    /// that the master had reached by the time of the backup.
     pub index: u64,
     pub term: u64,
     pub made_unix_s: i64,
@@ -197,8 +198,9 @@ impl Backup {
         let header = reader.header()?;
         let mut records: BTreeMap<&'static str, FamilyContents> =
             REGISTRY.into_iter().map(|family| (family, FamilyContents::new())).collect();
-        // Records refer to their column family by its index in the backup's header. Map these indexes by name, because
-        // the release that wrote the backup may have listed the families in another order.
+        // Records refer to their column family by its index in the backup's header. Map these
+        // indexes by name, because the release that wrote the backup may have listed the families
+        // in another order.
         let families: Vec<Option<&'static str>> = header
             .families
             .iter()

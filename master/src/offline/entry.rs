@@ -6,7 +6,8 @@ use mezzo_replicated_log::{Content, MembershipChange, RetainedEntry};
 use prost::Message;
 use serde::Serialize;
 
-/// Maximum number of ids that `mezzo log inspect` shows per command. For the remaining ids, it shows only their number.
+/// Maximum number of ids that `mezzo log inspect` shows per command. For the remaining ids, it
+/// shows only their number.
 const IDS_MAX: usize = 8;
 
 /// A log entry as `mezzo log inspect` shows it.
@@ -16,7 +17,8 @@ pub struct EntryLine {
     pub term: u64,
     /// True if the entry has been applied to the registry.
     pub applied: bool,
-    /// The entry's commands, separated by `; `. Each is shown as its name and the ids of the objects that it changes.
+    /// The entry's commands, separated by `; `. Each is shown as its name and the ids of the
+    /// objects that it changes.
     pub what: String,
 }
 

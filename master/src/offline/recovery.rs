@@ -1,7 +1,9 @@
-//! `mezzo master recover-from-minority`: continues with one master after the majority is permanently lost.
+//! `mezzo master recover-from-minority`: continues with one master after the majority is
+//! permanently lost.
 //!
-//! Entries that the other masters committed without this master count as lost. Ids and terms that they may have
-//! used are never reused. The raft group gets a new id, so that its former members are ignored.
+//! Entries that the other masters committed without this master count as lost. Ids and terms that
+//! they may have used are never reused. The raft group gets a new id, so that its former members
+//! are ignored.
 
 use std::fmt;
 use std::path::{Path, PathBuf};

@@ -1,10 +1,10 @@
 //! `mezzo master repair`: builds a consistent store from a damaged store.
 //!
-//! Records that are unreadable or do not match their key are dropped. The cluster keeps its id, and no id or term is
-//! reused.
+//! Records that are unreadable or do not match their key are dropped. The cluster keeps its id, and
+//! no id or term is reused.
 //!
-//! A master with peers is only checked, not repaired. A repair could drop log entries that the master has acknowledged,
-//! and its peers rely on those entries being stored.
+//! A master with peers is only checked, not repaired. A repair could drop log entries that the
+//! master has acknowledged, and its peers rely on those entries being stored.
 
 mod registry;
 
@@ -20,8 +20,8 @@ use crate::offline::peers::StoredMembership;
 use crate::registry::oldest_format::{StoreError, read_store};
 use crate::registry::store::{APPLIED_KEY, layout, store_path};
 
-/// Checks the store of the stopped master in `work_dir`. Replaces it with the recoverable records if `replace`
-/// is set, the store is damaged, and the master has no peers.
+/// Checks the store of the stopped master in `work_dir`. Replaces it with the recoverable records
+/// if `replace` is set, the store is damaged, and the master has no peers.
 ///
 /// # Errors
 /// The store is missing, in use or too old, or the new store cannot be written. Nothing is changed
@@ -36,7 +36,8 @@ pub fn repair(work_dir: &Path, replace: bool) -> Result<RepairReport, StoreError
     Ok(report)
 }
 
-/// The result of a repair, in memory only: the records that could be recovered from a master's store.
+/// The result of a repair, in memory only: the records that could be recovered from a master's
+/// store.
 pub(crate) struct RepairedStore {
     /// Directory of the store.
     pub(crate) dir: PathBuf,
@@ -114,8 +115,8 @@ fn repair_log(
         return;
     }
     let applied = meta.get(APPLIED_KEY).and_then(|value| value.as_slice().try_into().ok());
-    // A store that has not applied any log entry yet has an empty `meta`, so use 0 as its applied index. If `meta` has
-    // other records but no applied index, the index is lost and stays `None`.
+    // A store that has not applied any log entry yet has an empty `meta`, so use 0 as its applied
+    // index. If `meta` has other records but no applied index, the index is lost and stays `None`.
     let applied = applied.map(u64::from_be_bytes).or(meta.is_empty().then_some(0));
     let (applied, lost) = mezzo_replicated_log::repair(state, entries, node_id, applied);
     if applied > 0 {

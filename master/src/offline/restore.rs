@@ -1,7 +1,7 @@
 //! `mezzo log restore`: creates a single-master cluster from a backup.
 //!
-//! All changes made after the backup are lost. The raft group gets a new id. The restored cluster skips all ids and
-//! raft terms that the old cluster may have used after the backup.
+//! All changes made after the backup are lost. The raft group gets a new id. The restored cluster
+//! skips all ids and raft terms that the old cluster may have used after the backup.
 
 use std::fs::{self, File};
 use std::io;
@@ -57,8 +57,8 @@ pub enum RestoreError {
     Write(#[source] WriteError),
 }
 
-/// Creates the work directory of a single master from the backup in `file`. Unless `key_file` is `None`, first checks
-/// that its key decrypts the backup's secrets.
+/// Creates the work directory of a single master from the backup in `file`. Unless `key_file` is
+/// `None`, first checks that its key decrypts the backup's secrets.
 ///
 /// # Errors
 /// See [`RestoreError`]. A master never starts from a partial restore.
@@ -100,8 +100,8 @@ pub fn restore(
     counters.next_master += 1;
     let node_id = counters.next_master;
     meta.insert(COUNTERS_KEY.to_vec(), counters.encode_to_vec());
-    // Drop the records of the old cluster's masters. The restored master adds its own record when it becomes the
-    // leader.
+    // Drop the records of the old cluster's masters. The restored master adds its own record when
+    // it becomes the leader.
     records.entry(MASTERS).or_default().clear();
     let log = begin_after(header.index, header.term, node_id, fresh_ids.term(header.term));
     records.insert(FAMILIES[0], log);
@@ -150,9 +150,9 @@ mod tests {
     use crate::offline::store_contents::StoreContents;
     use crate::registry::store::RegistryStore;
 
-    /// Path of a test fixture: a backup in format 1, stored as hexadecimal text. Never change that file, because it
-    /// proves that users' old backups can still be restored. Add a file for each new format. If the file is missing,
-    /// running the test with `MEZZO_RECORD=1` creates it.
+    /// Path of a test fixture: a backup in format 1, stored as hexadecimal text. Never change that
+    /// file, because it proves that users' old backups can still be restored. Add a file for each
+    /// new format. If the file is missing, running the test with `MEZZO_RECORD=1` creates it.
     const FIXTURE_PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/offline/backup_1.txt");
 
     /// Strips the timestamp and the checksum, which differ between backups.

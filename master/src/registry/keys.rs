@@ -15,8 +15,8 @@ use crate::registry::store::{
     PLACEMENTS, QUOTAS, STATE, WEIGHTS, placement_key,
 };
 
-/// Derives a record's key from its value. Returns `None` if the record is unreadable or has no id. Also returns `None`
-/// for the column family `META`, whose keys are constants.
+/// Derives a record's key from its value. Returns `None` if the record is unreadable or has no id.
+/// Also returns `None` for the column family `META`, whose keys are constants.
 pub(crate) fn derive_key(family: &str, value: &[u8]) -> Option<Vec<u8>> {
     Some(match family {
         AGENTS => AgentRecord::decode(value).ok()?.info?.id?.value.into_bytes(),

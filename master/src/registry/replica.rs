@@ -1,5 +1,5 @@
-//! This master's replica of the log. Applies committed entries to the store in order, as leader and as
-//! follower.
+//! This master's replica of the log. Applies committed entries to the store in order, as leader and
+//! as follower.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -28,11 +28,12 @@ use crate::server::Role;
 
 /// Capacity of the channel that tells the leader loop about committed entries and confirmed reads.
 const NOTIFICATION_QUEUE: usize = 4096;
-/// The token that identifies a new leader's first proposal, which records the cluster id and the leader's address. The
-/// leader loop's tokens start at 1, so they do not collide with this token.
+/// The token that identifies a new leader's first proposal, which records the cluster id and the
+/// leader's address. The leader loop's tokens start at 1, so they do not collide with this token.
 const LEADER_RECORD_TOKEN: u64 = 0;
-/// Time to wait for raft to report a change of leadership after this master has stepped down. Raft finishes or aborts a
-/// leadership transfer within the election timeout, which is at most two seconds.
+/// Time to wait for raft to report a change of leadership after this master has stepped down. Raft
+/// finishes or aborts a leadership transfer within the election timeout, which is at most two
+/// seconds.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Notification from the log to the leader loop, delivered in order.
@@ -106,9 +107,9 @@ pub(crate) struct Replica {
     membership: MembershipRequests,
     /// The leader's node id, if it is known and is another master.
     leader: Option<u64>,
-    /// True if this master stopped leading because the log dropped one of its entries, while raft still
-    /// considers it the leader. `follow` then expects raft to report the loss of the leadership soon, and
-    /// fails with `StepDownTimeout` otherwise.
+    /// True if this master stopped leading because the log dropped one of its entries, while raft
+    /// still considers it the leader. `follow` then expects raft to report the loss of the
+    /// leadership soon, and fails with `StepDownTimeout` otherwise.
     stepping_down: bool,
 }
 
@@ -128,9 +129,10 @@ impl leader::Log for ReplicatedLog {
     }
 
     fn confirm(&self, token: u64) -> anyhow::Result<bool> {
-        // A read normally needs a quorum to confirm that this master still leads. Skip that if this master is the only
-        // voter, because no other master can then be the leader. Do not test for an empty `Status::peers` instead: that
-        // list is also empty on a master that has just lost the leadership, possibly before the leader loop knows it.
+        // A read normally needs a quorum to confirm that this master still leads. Skip that if this
+        // master is the only voter, because no other master can then be the leader. Do not test for
+        // an empty `Status::peers` instead: that list is also empty on a master that has just lost
+        // the leadership, possibly before the leader loop knows it.
         if self.log.status().voters == [self.node_id] {
             return Ok(false);
         }
@@ -205,8 +207,9 @@ impl Replica {
         &self.store
     }
 
-    /// Applies committed entries to the store and to `standby`, the follower's in-memory copy of the state, until this
-    /// master is elected. Returns the term. `reload` rebuilds the standby after a snapshot has replaced the registry.
+    /// Applies committed entries to the store and to `standby`, the follower's in-memory copy of
+    /// the state, until this master is elected. Returns the term. `reload` rebuilds the standby
+    /// after a snapshot has replaced the registry.
     pub(crate) async fn follow(
         &mut self,
         standby: &mut Standby,
@@ -309,8 +312,9 @@ impl Replica {
         }
     }
 
-    /// Spawns a task that applies committed entries, and notifies the leader loop when an entry that the loop appended
-    /// is committed. The returned receiver closes when the leadership is lost.
+    /// Spawns a task that applies committed entries, and notifies the leader loop when an entry
+    /// that the loop appended is committed. The returned receiver closes when the leadership is
+    /// lost.
     pub(crate) fn lead(
         self,
     ) -> (
@@ -354,8 +358,9 @@ impl Replica {
                     self.leader = leader;
                     return Ok(self);
                 }
-                // The entry will never be committed, so step down. The responses and events that were held back until
-                // its commit are never sent. Clients reconnect and continue from the next leader's state.
+                // The entry will never be committed, so step down. The responses and events that
+                // were held back until its commit are never sent. Clients reconnect and continue
+                // from the next leader's state.
                 Some(LogEvent::Dropped { reason, .. }) => {
                     tracing::warn!(
                         %reason,
@@ -367,8 +372,8 @@ impl Replica {
                 }
                 Some(LogEvent::Removed) => return Err(ReplicaError::Removed),
                 Some(LogEvent::Failed { error }) => return Err(ReplicaError::Log(error)),
-                // The log is installing a snapshot from another master. Only followers do that, so this master is no
-                // longer the leader.
+                // The log is installing a snapshot from another master. Only followers do that, so
+                // this master is no longer the leader.
                 Some(LogEvent::Restoring { hold }) => {
                     hold.release();
                     return Ok(self);
@@ -383,7 +388,8 @@ impl Replica {
             if let Some(notification) = notification
                 && notifications.send(notification).await.is_err()
             {
-                // The leader loop has ended, because the master is shutting down or giving up the leadership.
+                // The leader loop has ended, because the master is shutting down or giving up the
+                // leadership.
                 return Ok(self);
             }
         }
@@ -418,9 +424,10 @@ fn log_config(node: &NodeIdentity, campaigns: Campaigns, identity: &Identity) ->
         campaigns,
         founders: node.founders(),
         state: Some(StateFamilies { families, applied: (META, APPLIED_KEY) }),
-        // Do not limit the size of a snapshot. The registry has no fixed maximum size, because every principal may add
-        // records up to its own memory budget. If frameworks or agents grew the registry beyond a limit set here, new
-        // and lagging masters could no longer catch up from a snapshot.
+        // Do not limit the size of a snapshot. The registry has no fixed maximum size, because
+        // every principal may add records up to its own memory budget. If frameworks or agents grew
+        // the registry beyond a limit set here, new and lagging masters could no longer catch up
+        // from a snapshot.
         max_snapshot_bytes: u64::MAX,
         metadata: node.record().encode_to_vec(),
         authorization: identity.auth_header().header(),
@@ -522,8 +529,9 @@ mod tests {
     use super::*;
     use crate::leader::Log as _;
 
-    /// Starts one master of a raft group of size `masters`, and calls `confirm` without waiting for an election.
-    /// Returns whether the master asks raft to confirm its leadership before serving a read.
+    /// Starts one master of a raft group of size `masters`, and calls `confirm` without waiting for
+    /// an election. Returns whether the master asks raft to confirm its leadership before serving a
+    /// read.
     async fn needs_quorum(masters: u64) -> bool {
         let dir = tempfile::tempdir().expect("a directory");
         let store = RegistryStore::open(dir.path()).expect("opens");

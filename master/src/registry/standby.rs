@@ -1,5 +1,5 @@
-//! The hot standby of a follower: a core and a view (the copy of the state that the API reads), kept ready for a
-//! failover.
+//! The hot standby of a follower: a core and a view (the copy of the state that the API reads),
+//! kept ready for a failover.
 
 use std::sync::Arc;
 
@@ -18,15 +18,15 @@ use crate::leader::handle::Handle;
 use crate::metrics::TimedAllocator;
 use crate::view::{HistoryLimits, View};
 
-/// A follower's in-memory copy of the cluster state: the core (the master's state machine) and the view, which serves
-/// reads.
+/// A follower's in-memory copy of the cluster state: the core (the master's state machine) and the
+/// view, which serves reads.
 pub(crate) struct Standby {
     core: mezzo_master_core::Standby,
     state: State,
     clock: Clock,
     view: View,
-    /// Metrics that this master will report once it becomes the leader. They exist already, because the standby's
-    /// allocator is created with them.
+    /// Metrics that this master will report once it becomes the leader. They exist already, because
+    /// the standby's allocator is created with them.
     metrics: Arc<Metrics>,
 }
 
@@ -65,7 +65,8 @@ impl Standby {
         self.update_view();
     }
 
-    /// Returns a handle that serves stale reads (`?stale`) from this follower's copy of the cluster state.
+    /// Returns a handle that serves stale reads (`?stale`) from this follower's copy of the cluster
+    /// state.
     pub(crate) fn readers(&self) -> Readers {
         Readers::new(self.view.clone(), Handle::new().0)
     }
@@ -79,7 +80,8 @@ impl Standby {
         &self.state
     }
 
-    /// Promotes the standby for `term`. Returns the leader's core, state of frameworks, view and metrics.
+    /// Promotes the standby for `term`. Returns the leader's core, state of frameworks, view and
+    /// metrics.
     pub(crate) fn lead(
         self,
         term: u64,

@@ -1,7 +1,7 @@
 //! The registry on disk, in the same store as the log.
 //!
-//! It reflects all entries up to the applied index. Writes are not synced, because the log is synced and is
-//! replayed after a power loss.
+//! It reflects all entries up to the applied index. Writes are not synced, because the log is
+//! synced and is replayed after a power loss.
 
 use std::path::{Path, PathBuf};
 
@@ -93,14 +93,15 @@ pub(crate) fn store_path(work_dir: &Path) -> PathBuf {
     work_dir.join("store")
 }
 
-/// The registry's column families. To add a family, append it to this list, and make [`layout`] put it after all
-/// existing families, including the log's families. Masters may write to the new family only after the registry format
-/// has been raised to a version that includes the family.
+/// The registry's column families. To add a family, append it to this list, and make [`layout`] put
+/// it after all existing families, including the log's families. Masters may write to the new
+/// family only after the registry format has been raised to a version that includes the family.
 pub(crate) const REGISTRY: [&str; 9] =
     [AGENTS, FRAMEWORKS, PLACEMENTS, OPERATIONS, WEIGHTS, QUOTAS, MASTERS, META, STATE];
 
-/// Returns the store's layout: its kind, its newest supported format and its column families. The store records the
-/// registry format in use, so that a master which does not support that format refuses to open the store.
+/// Returns the store's layout: its kind, its newest supported format and its column families. The
+/// store records the registry format in use, so that a master which does not support that format
+/// refuses to open the store.
 pub(crate) fn layout() -> Layout {
     layout_up_to(NEWEST_FORMAT)
 }
@@ -180,9 +181,10 @@ impl RegistryStore {
         Ok((registry, applied))
     }
 
-    /// Copies the registry's format version into the store's format marker, which keeps older masters from opening the
-    /// store. Fails if this master does not support that version. The marker must be set here, because neither
-    /// installing a snapshot nor repairing a store sets it.
+    /// Copies the registry's format version into the store's format marker, which keeps older
+    /// masters from opening the store. Fails if this master does not support that version. The
+    /// marker must be set here, because neither installing a snapshot nor repairing a store sets
+    /// it.
     fn check_format(&self, registry: &Registry) -> Result<(), RegistryError> {
         let found = registry.format();
         if found > FIRST_FORMAT {
@@ -208,8 +210,8 @@ impl RegistryStore {
         Ok(bytes)
     }
 
-    /// Writes a committed entry's changes together with its index. Follows the rules of [`Registry::apply`] and
-    /// is idempotent.
+    /// Writes a committed entry's changes together with its index. Follows the rules of
+    /// [`Registry::apply`] and is idempotent.
     pub(crate) fn apply(&self, index: u64, entry: &CommandBatch) -> Result<(), RegistryError> {
         let mut batch = Batch::new();
         for kind in entry.commands.iter().filter_map(|command| command.command.as_ref()) {
@@ -225,7 +227,8 @@ pub(crate) fn cluster_id(store: &Store) -> String {
     stored_counters(store).cluster_id
 }
 
-/// Returns whether the registry comes from a restore, a recovery or a repair, and lists at most one master.
+/// Returns whether the registry comes from a restore, a recovery or a repair, and lists at most one
+/// master.
 pub(crate) fn is_restored_alone(store: &Store) -> bool {
     stored_counters(store).restored_revision > 0 && store.scan(MASTERS, b"").count() <= 1
 }
@@ -404,8 +407,8 @@ mod tests {
         Kind::PutQuotas(PutQuotas { quotas: quotas.iter().map(config).collect() })
     }
 
-    /// The store must agree with the core's registry after every entry, after reopening, and when an entry is
-    /// applied twice.
+    /// The store must agree with the core's registry after every entry, after reopening, and when
+    /// an entry is applied twice.
     #[test]
     fn store_matches_core_registry() {
         let dir = tempfile::tempdir().expect("a temporary directory");
@@ -475,7 +478,8 @@ mod tests {
         );
         let remaining = (expected.operations.len(), expected.weights.len(), expected.quotas.len());
         assert_eq!(remaining, (1, 1, 1), "{expected:?}");
-        // These keys must never change: they are on disk, and masters of different releases exchange them.
+        // These keys must never change: they are on disk, and masters of different releases
+        // exchange them.
         let keys = REGISTRY.into_iter().flat_map(|family| {
             store.store().scan(family, b"").map(move |item| {
                 let (key, _) = item.expect("reads");
@@ -500,8 +504,8 @@ mod tests {
         assert_eq!(keys.collect::<Vec<_>>(), expected);
     }
 
-    /// A master must reject a newer registry format even if the store's format marker is still old. That is the case
-    /// after the store has installed a snapshot from another master.
+    /// A master must reject a newer registry format even if the store's format marker is still old.
+    /// That is the case after the store has installed a snapshot from another master.
     #[test]
     fn older_master_rejects_newer_format() {
         let dir = tempfile::tempdir().expect("a temporary directory");

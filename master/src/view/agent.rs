@@ -32,8 +32,8 @@ pub(super) struct Load {
     pub(super) offered: Sum,
     /// Task counts by state, including completed tasks.
     pub(super) counts: Counts,
-    /// Number of tasks per framework, including completed tasks. A `Vec` suffices, because an agent serves few
-    /// frameworks.
+    /// Number of tasks per framework, including completed tasks. A `Vec` suffices, because an agent
+    /// serves few frameworks.
     pub(super) frameworks: Vec<(FrameworkId, u32)>,
 }
 
@@ -51,7 +51,8 @@ impl Load {
         }
     }
 
-    /// Stops counting a task that was removed from the view; the opposite of [`add_task`](Self::add_task).
+    /// Stops counting a task that was removed from the view; the opposite of
+    /// [`add_task`](Self::add_task).
     pub(super) fn remove_task(&mut self, framework: &FrameworkId, state: i32) {
         adjust_count(&mut self.counts, state, false);
         if let Some(index) = self.frameworks.iter().position(|(id, _)| id == framework) {
@@ -68,7 +69,8 @@ impl Load {
     }
 }
 
-/// Properties of an agent that change rarely: at registration, on disconnection, or by operator commands.
+/// Properties of an agent that change rarely: at registration, on disconnection, or by operator
+/// commands.
 #[derive(Debug)]
 pub(super) struct AgentFacts {
     pub(super) info: v1::AgentInfo,
@@ -202,7 +204,8 @@ impl AgentEntry {
     }
 }
 
-/// Writes one field per task state, such as `"TASK_RUNNING":3`. The states and their order are those of Mesos.
+/// Writes one field per task state, such as `"TASK_RUNNING":3`. The states and their order are
+/// those of Mesos.
 pub(super) fn write_state_counts(object: &mut Object<'_>, counts: &Counts) {
     use v1::TaskState::{
         TaskError, TaskFailed, TaskFinished, TaskKilled, TaskKilling, TaskLost, TaskRunning,
@@ -228,13 +231,13 @@ impl Entry for Arc<AgentEntry> {
     fn protobuf<'a>(&'a self, scratch: &'a mut Vec<u8>) -> &'a [u8] {
         match self.facts.state {
             AgentState::Active | AgentState::Disconnected => {
-                // Start with the cached encoding of the fields that rarely change. The other fields can be appended,
-                // because protobuf fields may come in any order.
+                // Start with the cached encoding of the fields that rarely change. The other fields
+                // can be appended, because protobuf fields may come in any order.
                 let facts = &self.facts;
                 let encoded = facts.encoded.get_or_init(|| facts.to_proto().encode_to_vec().into());
                 scratch.extend_from_slice(encoded);
-                // Append only the allocated and offered resources (fields 8 and 9). The cached encoding already has all
-                // other fields.
+                // Append only the allocated and offered resources (fields 8 and 9). The cached
+                // encoding already has all other fields.
                 let load = &self.load;
                 for (number, sum) in [(8, &load.allocated), (9, &load.offered)] {
                     put_resources(scratch, number, &sum.total());

@@ -1,5 +1,5 @@
-//! Responses of the legacy Mesos read endpoints: `/state`, `/state-summary`, `/slaves`, `/frameworks`,
-//! `/tasks`, `/roles`. They use cached pages, like the v1 responses.
+//! Responses of the legacy Mesos read endpoints: `/state`, `/state-summary`, `/slaves`,
+//! `/frameworks`, `/tasks`, `/roles`. They use cached pages, like the v1 responses.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -163,7 +163,8 @@ impl Snapshot {
             let by_time = if query.ascending { by_time } else { by_time.reverse() };
             by_time.then(a.index.cmp(&b.index))
         };
-        // Sort only up to the end of the requested range, which is usually a small part of all tasks.
+        // Sort only up to the end of the requested range, which is usually a small part of all
+        // tasks.
         let end = query.offset.saturating_add(query.limit);
         if end < tasks.len() {
             tasks.select_nth_unstable_by(end, order);

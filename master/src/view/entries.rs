@@ -1,4 +1,5 @@
-//! Offers, executors and operations in the view. Executors and operations are few, so they are stored decoded.
+//! Offers, executors and operations in the view. Executors and operations are few, so they are
+//! stored decoded.
 
 use std::sync::Arc;
 

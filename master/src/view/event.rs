@@ -18,8 +18,8 @@ use super::task::TaskEntry;
 use super::visibility::Viewer;
 use crate::api::Encoding;
 
-/// Size of the data of a typical event, in bytes. Only an event's bytes beyond this size count towards the memory
-/// limits. The limits on the number of events already bound the remaining bytes.
+/// Size of the data of a typical event, in bytes. Only an event's bytes beyond this size count
+/// towards the memory limits. The limits on the number of events already bound the remaining bytes.
 const ORDINARY_BYTES: usize = 1024;
 
 /// Data of an event. It is cheap to record, because encoding happens outside the leader loop.
@@ -45,7 +45,8 @@ pub(super) enum EventData {
 }
 
 impl EventData {
-    /// Estimates the bytes of memory that the event keeps alive once the view no longer shares the event's data.
+    /// Estimates the bytes of memory that the event keeps alive once the view no longer shares the
+    /// event's data.
     fn memory_bytes(&self) -> usize {
         match self {
             EventData::TaskAdded { task, .. } => task.size(),
@@ -61,8 +62,8 @@ impl EventData {
     }
 }
 
-/// An operator API event and its cached encodings: one RecordIO record in protobuf and one in JSON. Each record is
-/// encoded on first use.
+/// An operator API event and its cached encodings: one RecordIO record in protobuf and one in JSON.
+/// Each record is encoded on first use.
 #[derive(Debug)]
 pub(crate) struct EventCell {
     event_data: EventData,
@@ -78,8 +79,8 @@ impl EventCell {
         EventCell { event_data, excess_bytes, protobuf: OnceLock::new(), json: OnceLock::new() }
     }
 
-    /// Returns the event as a RecordIO record, for subscribers that may see everything. The record is encoded on first
-    /// use.
+    /// Returns the event as a RecordIO record, for subscribers that may see everything. The record
+    /// is encoded on first use.
     pub(super) fn record(&self, encoding: Encoding) -> &Bytes {
         match encoding {
             Encoding::Protobuf => {
@@ -91,8 +92,8 @@ impl EventCell {
         }
     }
 
-    /// Returns the event as a RecordIO record with only the parts that `viewer` may see, or `None` if `viewer` may not
-    /// see the event at all.
+    /// Returns the event as a RecordIO record with only the parts that `viewer` may see, or `None`
+    /// if `viewer` may not see the event at all.
     pub(super) fn record_for(&self, viewer: &Viewer, encoding: Encoding) -> Option<Bytes> {
         let is_visible = match &self.event_data {
             EventData::AgentAdded(agent) => {

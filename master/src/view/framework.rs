@@ -23,8 +23,8 @@ use mezzo_legacy_json::{Object, text};
 const OFFERS: u32 = 7;
 const INVERSE_OFFERS: u32 = 8;
 
-/// Maximum length of a framework's name in metrics. The name is repeated in each of the framework's roughly seventy
-/// metrics, so a long name would inflate the metrics response.
+/// Maximum length of a framework's name in metrics. The name is repeated in each of the framework's
+/// roughly seventy metrics, so a long name would inflate the metrics response.
 const METRIC_NAME_BYTES_MAX: usize = 128;
 
 /// Properties and connection state of a framework.
@@ -47,7 +47,8 @@ pub(super) struct FrameworkEntry {
     pub(super) tasks: Pages<TaskEntry>,
     /// Tasks on unreachable agents.
     pub(super) unreachable: Pages<TaskEntry>,
-    /// Ring buffer of completed tasks. Once it is full, `next_completed` is the index of the oldest.
+    /// Ring buffer of completed tasks. Once it is full, `next_completed` is the index of the
+    /// oldest.
     pub(super) completed: Pages<TaskEntry>,
     pub(super) next_completed: usize,
     /// Total size of the framework's completed tasks, in bytes.
@@ -69,8 +70,9 @@ pub(crate) struct FrameworkFigures {
     pub(crate) subscribed: bool,
     /// Resources that the framework holds in tasks, executors and offers.
     pub(crate) held: Quantities,
-    /// Number of tasks in each state, indexed by the enum value of `TaskState`. Use only the non-terminal states: the
-    /// counts for terminal states cover only the completed tasks that are still in the history.
+    /// Number of tasks in each state, indexed by the enum value of `TaskState`. Use only the
+    /// non-terminal states: the counts for terminal states cover only the completed tasks that are
+    /// still in the history.
     pub(crate) tasks: [u64; 14],
 }
 
@@ -78,8 +80,8 @@ impl FrameworkEntry {
     /// Returns the values for the metrics.
     pub(super) fn figures(&self) -> FrameworkFigures {
         let mut tasks = self.counts.map(u64::from);
-        // Count the currently unreachable tasks separately, because `counts` also includes completed tasks whose last
-        // state was TASK_UNREACHABLE.
+        // Count the currently unreachable tasks separately, because `counts` also includes
+        // completed tasks whose last state was TASK_UNREACHABLE.
         tasks[v1::TaskState::TaskUnreachable as usize] = self.unreachable.len() as u64;
         let mut held = self.allocated.total().quantities();
         held.add_all(&self.offered.total().quantities());
@@ -124,8 +126,8 @@ impl FrameworkEntry {
             || oldest.is_some_and(|oldest| oldest.end_time() <= task.end_time())
     }
 
-    /// Inserts an agent's completed tasks by their end time. Removes and returns the agent's previous entries for the same
-    /// task ids, and the oldest tasks beyond `capacity`.
+    /// Inserts an agent's completed tasks by their end time. Removes and returns the agent's
+    /// previous entries for the same task ids, and the oldest tasks beyond `capacity`.
     pub(super) fn merge_completed(
         &mut self,
         agent: &str,
@@ -153,8 +155,8 @@ impl FrameworkEntry {
         forgotten
     }
 
-    /// Removes and returns the framework's oldest completed tasks, until the total size of its completed tasks has at
-    /// least halved.
+    /// Removes and returns the framework's oldest completed tasks, until the total size of its
+    /// completed tasks has at least halved.
     pub(super) fn forget_older_half(&mut self) -> Vec<TaskEntry> {
         let mut tasks = self.completed_oldest_first();
         let kept_bytes = self.completed_bytes / 2;
@@ -204,7 +206,8 @@ impl FrameworkEntry {
         write_state_counts(object, &self.counts);
     }
 
-    /// Writes the framework's fields for `/state` that precede its lists of tasks, offers and executors.
+    /// Writes the framework's fields for `/state` that precede its lists of tasks, offers and
+    /// executors.
     pub(super) fn write_details(&self, object: &mut Object<'_>) {
         let FrameworkFacts { info, .. } = &*self.facts;
         object.text("user", &info.user);
@@ -232,7 +235,8 @@ impl FrameworkEntry {
         }
     }
 
-    /// Writes the framework's fields for `/state` that follow its lists of tasks, offers and executors.
+    /// Writes the framework's fields for `/state` that follow its lists of tasks, offers and
+    /// executors.
     pub(super) fn write_trailing_fields(&self, object: &mut Object<'_>) {
         if let Some(labels) = &self.facts.info.labels {
             object.list("labels", &labels.labels, |out, label| out.extend(json::to_vec(label)));

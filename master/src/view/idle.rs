@@ -1,5 +1,5 @@
-//! Tracks which cached encodings of the view are unused, so that they can be evicted. In a large cluster these
-//! encodings take hundreds of megabytes.
+//! Tracks which cached encodings of the view are unused, so that they can be evicted. In a large
+//! cluster these encodings take hundreds of megabytes.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,8 @@ use super::pages::{FORMS, Form};
 /// Time after which an unused encoding is evicted; longer than usual polling intervals.
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// For each output format ([`Form`]), the time at which a response in that format was last requested.
+/// For each output format ([`Form`]), the time at which a response in that format was last
+/// requested.
 #[derive(Debug, Default)]
 pub(super) struct LastRequests(Mutex<[Option<Instant>; FORMS]>);
 

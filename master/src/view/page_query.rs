@@ -1,8 +1,9 @@
 //! Validation of `ListPage` requests, and the format of page tokens.
 //!
-//! A token holds the name of the call and the key of the last object that the caller has received. The master therefore
-//! keeps no state for a caller, and a token stays valid after a leader change. Tokens need no signature: a forged token
-//! only moves the start of a page, and every page is filtered by the caller's permissions.
+//! A token holds the name of the call and the key of the last object that the caller has received.
+//! The master therefore keeps no state for a caller, and a token stays valid after a leader change.
+//! Tokens need no signature: a forged token only moves the start of a page, and every page is
+//! filtered by the caller's permissions.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -11,12 +12,14 @@ use mezzo_proto::v1::master::{Call, ListPageRequest};
 
 use super::snapshot::Read;
 
-/// Number of objects per page if the request names no size. The same as the default `limit` of `/tasks`.
+/// Number of objects per page if the request names no size. The same as the default `limit` of
+/// `/tasks`.
 const PAGE_SIZE_DEFAULT: usize = 100;
 /// Maximum number of objects per page. Bounds the memory that selecting a page takes.
 const PAGE_SIZE_MAX: usize = 1000;
 
-/// Position of an object in its list: the id of the framework or agent, then the id of the task or an empty string.
+/// Position of an object in its list: the id of the framework or agent, then the id of the task or
+/// an empty string.
 pub(super) type Key<'a> = (&'a str, &'a str);
 
 /// Reason why a `ListPage` request is invalid.

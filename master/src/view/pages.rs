@@ -1,7 +1,7 @@
 //! Paged copy-on-write lists. Each page caches its encodings until it changes.
 //!
-//! A list is a two-level tree. Cloning half a million entries copies a few hundred pointers. A change copies
-//! one page, and only if a reader still holds the old page.
+//! A list is a two-level tree. Cloning half a million entries copies a few hundred pointers. A
+//! change copies one page, and only if a reader still holds the old page.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,11 +11,11 @@ use parking_lot::Mutex;
 
 use super::scan::put_field_header;
 
-/// Number of entries per page. A page is small enough to encode again cheaply after a change, and large enough to be
-/// worth its own write to the socket.
+/// Number of entries per page. A page is small enough to encode again cheaply after a change, and
+/// large enough to be worth its own write to the socket.
 const ENTRIES_PER_PAGE: usize = 64;
-/// Number of pages per [`Node`]. A list groups its pages into nodes, so that cloning the list copies only
-/// one pointer per node.
+/// Number of pages per [`Node`]. A list groups its pages into nodes, so that cloning the list
+/// copies only one pointer per node.
 const PAGES_PER_NODE: usize = 64;
 
 /// Output format of an entry.
@@ -37,10 +37,11 @@ pub(super) const FORMS: usize = 5;
 
 /// An element of a list. Must be cheap to clone.
 pub(super) trait Entry: Clone {
-    /// Returns the protobuf encoding. An entry either encodes itself into the empty buffer `scratch`, or returns an
-    /// encoding that it already holds.
+    /// Returns the protobuf encoding. An entry either encodes itself into the empty buffer
+    /// `scratch`, or returns an encoding that it already holds.
     fn protobuf<'a>(&'a self, scratch: &'a mut Vec<u8>) -> &'a [u8];
-    /// Appends the entry's JSON in this form. Appends nothing if the form does not include this kind of entry.
+    /// Appends the entry's JSON in this form. Appends nothing if the form does not include this
+    /// kind of entry.
     fn json(&self, form: Form, out: &mut Vec<u8>);
 }
 
@@ -52,7 +53,8 @@ pub(super) struct Page<T> {
 }
 
 impl<T: Clone> Clone for Page<T> {
-    /// Copies the entries but not the cached encodings, because a page is cloned only when it is about to change.
+    /// Copies the entries but not the cached encodings, because a page is cloned only when it is
+    /// about to change.
     fn clone(&self) -> Self {
         Page::new(self.entries.clone())
     }
@@ -63,7 +65,8 @@ impl<T> Page<T> {
         Page { entries, version: new_version(), encoded: Mutex::new([const { None }; FORMS]) }
     }
 
-    /// Returns a number that identifies this page and its current content, as a key for the caches of readers.
+    /// Returns a number that identifies this page and its current content, as a key for the caches
+    /// of readers.
     pub(super) fn version(&self) -> u64 {
         self.version
     }
@@ -85,8 +88,8 @@ fn new_version() -> u64 {
 }
 
 impl<T: Entry> Page<T> {
-    /// Returns the cached encoding of all entries. In protobuf, each entry is a field with the tag `number`. In JSON,
-    /// the entries are separated by commas.
+    /// Returns the cached encoding of all entries. In protobuf, each entry is a field with the tag
+    /// `number`. In JSON, the entries are separated by commas.
     pub(super) fn encoded(&self, form: Form, number: u32) -> Bytes {
         let mut encoded = self.encoded.lock();
         let cached = &mut encoded[form as usize];
@@ -319,7 +322,8 @@ mod tests {
                 prop_assert_eq!(pages.len(), model.len());
             }
             held.push((pages.clone(), model));
-            // Check that later changes have not affected the entries and encodings of earlier clones.
+            // Check that later changes have not affected the entries and encodings of earlier
+            // clones.
             for (pages, model) in held {
                 prop_assert_eq!(pages.iter().map(|n| n.0).collect::<Vec<_>>(), model.clone());
                 let expected: Vec<String> = model.iter().map(u32::to_string).collect();

@@ -1,8 +1,8 @@
 //! Builds one page of the tasks, frameworks or agents.
 //!
-//! Pages follow the order of the ids, because a position in the view's lists changes whenever an entry is removed.
-//! Those lists are unordered, so that the leader loop can change them in constant time. Selecting a page therefore
-//! scans the ids; only the page's entries are kept and encoded.
+//! Pages follow the order of the ids, because a position in the view's lists changes whenever an
+//! entry is removed. Those lists are unordered, so that the leader loop can change them in constant
+//! time. Selecting a page therefore scans the ids; only the page's entries are kept and encoded.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,8 +18,8 @@ use super::state::Agents;
 use super::task::TaskEntry;
 use super::visibility::Viewer;
 
-/// Size in bytes at which a page ends early. Leaves room for a large last object within the 4 MiB that gRPC clients
-/// accept by default.
+/// Size in bytes at which a page ends early. Leaves room for a large last object within the 4 MiB
+/// that gRPC clients accept by default.
 const PAGE_BYTES: usize = 1 << 20;
 
 /// The content of a page.
@@ -31,8 +31,8 @@ struct EncodedPage<'a> {
 }
 
 impl Snapshot {
-    /// Builds a `ListPageResponse` with objects that the caller may see. Call this method on an unfiltered snapshot:
-    /// [`seen_by`](Self::seen_by) would copy the whole state for each page.
+    /// Builds a `ListPageResponse` with objects that the caller may see. Call this method on an
+    /// unfiltered snapshot: [`seen_by`](Self::seen_by) would copy the whole state for each page.
     pub(crate) fn page(&self, caller: &Caller, query: &PageQuery) -> ChunkedBody {
         self.last_requests.record(Form::Protobuf);
         let viewer = Viewer::of(caller);
@@ -55,7 +55,8 @@ impl Snapshot {
 
     fn task_page<'a>(&'a self, viewer: Option<&Viewer>, query: &'a PageQuery) -> EncodedPage<'a> {
         let mut selection = Selection::new(query);
-        // Visit the frameworks in order, to scan only the tasks of the frameworks that the page covers.
+        // Visit the frameworks in order, to scan only the tasks of the frameworks that the page
+        // covers.
         let first_framework_id = query.after().map_or("", |(framework_id, _)| framework_id);
         let mut frameworks: Vec<_> = self
             .all_frameworks()
@@ -127,13 +128,14 @@ impl Snapshot {
     }
 }
 
-/// The entries for one page: those with the lowest keys after the previous page. Holds up to one key more than fits on
-/// the page. If that extra key is present, another page follows.
+/// The entries for one page: those with the lowest keys after the previous page. Holds up to one
+/// key more than fits on the page. If that extra key is present, another page follows.
 struct Selection<'a, T> {
     after: Option<Key<'a>>,
     size: usize,
-    /// Entries by key, each paired with the number of its protobuf field in the response. A key has several entries if
-    /// a framework has reused a task id. These entries stay on one page, because a token cannot point between them.
+    /// Entries by key, each paired with the number of its protobuf field in the response. A key has
+    /// several entries if a framework has reused a task id. These entries stay on one page, because
+    /// a token cannot point between them.
     entries: BTreeMap<Key<'a>, Vec<(u32, &'a T)>>,
 }
 

@@ -25,7 +25,8 @@ pub(crate) struct ChunkedBody {
 }
 
 impl Parts {
-    /// Returns the buffer at the end of the response, in which small pieces are collected into one chunk.
+    /// Returns the buffer at the end of the response, in which small pieces are collected into one
+    /// chunk.
     pub(super) fn tail(&mut self) -> &mut Vec<u8> {
         &mut self.tail
     }

@@ -57,8 +57,8 @@ impl Roles {
         self.by_name.len()
     }
 
-    /// Returns the total length of the names of all roles and their ancestors. An ancestor counts once for each role
-    /// below it.
+    /// Returns the total length of the names of all roles and their ancestors. An ancestor counts
+    /// once for each role below it.
     pub(super) fn name_bytes(&self) -> usize {
         self.by_name.keys().flat_map(|role| role_and_ancestors(role)).map(str::len).sum()
     }
@@ -129,8 +129,8 @@ impl Roles {
         }
     }
 
-    /// Returns the usage of all known roles, of `extra_roles`, and of their ancestors. The resources of a role
-    /// include those of its subroles; its `frameworks` do not.
+    /// Returns the usage of all known roles, of `extra_roles`, and of their ancestors. The
+    /// resources of a role include those of its subroles; its `frameworks` do not.
     pub(super) fn with_ancestors<'a>(
         &self,
         extra_roles: impl Iterator<Item = &'a str>,
@@ -184,8 +184,8 @@ fn adjust(sum: &mut Quantities, amounts: &Quantities, direction: Direction) {
     }
 }
 
-/// Converts a resource's value to a number. For ranges and sets, the number is the count of their elements, as in
-/// `ResourceQuantities::fromResources` of Mesos.
+/// Converts a resource's value to a number. For ranges and sets, the number is the count of their
+/// elements, as in `ResourceQuantities::fromResources` of Mesos.
 fn amount(value: &Value) -> Scalar {
     let units = |count: u64| Scalar::from_units(u32::try_from(count).unwrap_or(u32::MAX));
     match value {

@@ -1,4 +1,5 @@
-//! Reads and writes protobuf fields without building messages. Only for data that this process encoded.
+//! Reads and writes protobuf fields without building messages. Only for data that this process
+//! encoded.
 
 use std::ops::Range;
 
@@ -103,7 +104,8 @@ pub(super) fn put_field_header(out: &mut Vec<u8>, number: u32, length: usize) {
     put_varint(out, length as u64);
 }
 
-/// Appends `resources` as the repeated field `number`, in the format that [`legacy::to_endpoint_format`] produces.
+/// Appends `resources` as the repeated field `number`, in the format that
+/// [`legacy::to_endpoint_format`] produces.
 pub(super) fn put_resources(out: &mut Vec<u8>, number: u32, resources: &Resources) {
     for resource in resources.iter() {
         if put_plain_scalar(out, number, resource) {
@@ -115,8 +117,9 @@ pub(super) fn put_resources(out: &mut Vec<u8>, number: u32, resources: &Resource
     }
 }
 
-/// Appends a plain scalar resource (the usual case) as the protobuf field `number`. Writes the bytes directly, which
-/// saves the half dozen allocations of building a message. For any other resource, appends nothing and returns false.
+/// Appends a plain scalar resource (the usual case) as the protobuf field `number`. Writes the
+/// bytes directly, which saves the half dozen allocations of building a message. For any other
+/// resource, appends nothing and returns false.
 fn put_plain_scalar(out: &mut Vec<u8>, number: u32, resource: &Resource) -> bool {
     let Resource { name, value, reservations, allocation_role, disk, .. } = resource;
     let Value::Scalar(amount) = value else { return false };

@@ -19,10 +19,12 @@ use super::task::TaskEntry;
 use super::visibility::Viewer;
 use crate::api::Encoding;
 
-/// Size in bytes at which a list is split into another `Response` message when it is streamed over gRPC.
+/// Size in bytes at which a list is split into another `Response` message when it is streamed over
+/// gRPC.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// An immutable snapshot of the cluster state, from which read responses are built. Taking it copies only pointers.
+/// An immutable snapshot of the cluster state, from which read responses are built. Taking it
+/// copies only pointers.
 #[derive(Debug, Clone)]
 pub(crate) struct Snapshot {
     pub(super) frameworks: Pages<Arc<FrameworkEntry>>,
@@ -33,7 +35,8 @@ pub(crate) struct Snapshot {
     pub(super) weights: Arc<BTreeMap<String, f64>>,
     pub(super) quotas: Arc<BTreeMap<String, QuotaConfig>>,
     pub(super) roles: Roles,
-    /// The caller by whose permissions this snapshot was filtered; `None` if the snapshot is unfiltered.
+    /// The caller by whose permissions this snapshot was filtered; `None` if the snapshot is
+    /// unfiltered.
     pub(super) viewer: Option<Viewer>,
     /// The UPIDs of v0 schedulers by framework id; empty unless the caller is an administrator.
     pub(crate) upids: BTreeMap<String, String>,
@@ -67,7 +70,8 @@ impl Read {
         }
     }
 
-    /// Returns the number and name of the protobuf field of `Response` that holds the result of this read.
+    /// Returns the number and name of the protobuf field of `Response` that holds the result of
+    /// this read.
     pub(super) fn field(self) -> (u32, &'static str) {
         match self {
             Read::State => (9, "get_state"),
@@ -82,8 +86,8 @@ impl Read {
 }
 
 impl Snapshot {
-    /// Takes a snapshot. Copies the roles only if `with_roles` is set, because there may be many and few calls
-    /// need them.
+    /// Takes a snapshot. Copies the roles only if `with_roles` is set, because there may be many
+    /// and few calls need them.
     pub(super) fn of(
         state: &State,
         with_roles: bool,
@@ -138,12 +142,12 @@ impl Snapshot {
         parts.finish()
     }
 
-    /// Builds the response to a read as one or more protobuf `Response` messages. A long list, such as the tasks, is
-    /// split over several messages of about `PIECE_BYTES` each.
+    /// Builds the response to a read as one or more protobuf `Response` messages. A long list, such
+    /// as the tasks, is split over several messages of about `PIECE_BYTES` each.
     pub(crate) fn pieces(&self, read: Read) -> Vec<ChunkedBody> {
         if matches!(read, Read::State | Read::Roles) {
-            // Send GET_STATE and GET_ROLES as a single message. Only a response that is a flat list of already encoded
-            // entries can be split.
+            // Send GET_STATE and GET_ROLES as a single message. Only a response that is a flat list
+            // of already encoded entries can be split.
             return vec![self.response(read, Encoding::Protobuf)];
         }
         let (number, _) = read.field();
@@ -155,7 +159,8 @@ impl Snapshot {
         };
         let mut pieces = Vec::new();
         let mut content = ChunkedBody::default();
-        // Each buffer in `parts` consists of whole protobuf fields, so the list can be split after any of them.
+        // Each buffer in `parts` consists of whole protobuf fields, so the list can be split after
+        // any of them.
         for part in self.protobuf(read).parts {
             content.bytes += part.len();
             content.parts.push(part);
@@ -249,8 +254,8 @@ impl Snapshot {
                 }
             }
             Read::Agents => {
-                // The JSON has no lists of unreachable and gone agents. They are Mezzo's extensions of the Mesos API,
-                // and such fields appear only in protobuf.
+                // The JSON has no lists of unreachable and gone agents. They are Mezzo's extensions
+                // of the Mesos API, and such fields appear only in protobuf.
                 let Agents { registered, recovered, .. } = &self.agents;
                 parts.list("agents", Form::Json, [registered]);
                 parts.list("recovered_agents", Form::Json, [recovered]);
@@ -293,7 +298,8 @@ impl Snapshot {
         }
     }
 
-    /// Returns the completed frameworks as a temporary paged list. There are too few of them to need cached encodings.
+    /// Returns the completed frameworks as a temporary paged list. There are too few of them to
+    /// need cached encodings.
     fn completed_pages(&self) -> Pages<Arc<FrameworkEntry>> {
         self.completed.iter().cloned().collect()
     }
@@ -322,8 +328,8 @@ impl Snapshot {
         GetRoles { roles: roles.collect() }
     }
 
-    /// Returns the roles that Mesos lists: roles with frameworks, allocations, reservations, a weight or a
-    /// quota, and their ancestors.
+    /// Returns the roles that Mesos lists: roles with frameworks, allocations, reservations, a
+    /// weight or a quota, and their ancestors.
     pub(super) fn known_roles(&self) -> BTreeMap<String, super::role::RoleUse> {
         let configured_roles = self.weights.keys().chain(self.quotas.keys());
         let known = self.roles.with_ancestors(configured_roles.map(String::as_str));

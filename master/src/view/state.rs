@@ -1,5 +1,5 @@
-//! The mutable state of the view, written by the leader loop. The cost of a change does not depend on the
-//! state's size.
+//! The mutable state of the view, written by the leader loop. The cost of a change does not depend
+//! on the state's size.
 
 mod agents;
 mod executors_and_operations;
@@ -25,12 +25,13 @@ use super::framework::{FrameworkEntry, FrameworkFacts};
 use super::pages::Pages;
 use super::role::Roles;
 
-/// Maximum number of unpublished events. They are normally published every few milliseconds; at the limit, all
-/// subscribers are disconnected to bound the memory.
+/// Maximum number of unpublished events. They are normally published every few milliseconds; at the
+/// limit, all subscribers are disconnected to bound the memory.
 const EVENTS_MAX: usize = 1 << 19;
 
-/// Limit on the sum of `excess_bytes` (memory beyond an event's ordinary size) over the unpublished events. A framework
-/// can cause large events faster than the master encodes them. At the limit, all subscribers are disconnected.
+/// Limit on the sum of `excess_bytes` (memory beyond an event's ordinary size) over the unpublished
+/// events. A framework can cause large events faster than the master encodes them. At the limit,
+/// all subscribers are disconnected.
 const EVENTS_BYTES_MAX: usize = 256 << 20;
 
 /// Limits on the history of completed frameworks and tasks.
@@ -42,8 +43,9 @@ pub(crate) struct HistoryLimits {
     pub(crate) completed_tasks_bytes: usize,
 }
 
-/// Default limit on the total size of completed tasks. Enough for 50 completed and 150 active frameworks with 1000
-/// typical completed tasks each. The cached encodings of these tasks take several times as much memory.
+/// Default limit on the total size of completed tasks. Enough for 50 completed and 150 active
+/// frameworks with 1000 typical completed tasks each. The cached encodings of these tasks take
+/// several times as much memory.
 const HISTORY_BYTES_MAX: usize = 64 << 20;
 
 impl Default for HistoryLimits {
@@ -69,7 +71,8 @@ pub(super) struct State {
     pub(super) orphans: Orphans,
     pub(super) agents: Agents,
     agent_index: HashMap<AgentId, (AgentList, usize)>,
-    /// Allocations, offers and task counts that refer to agents which are not in the view yet, or not any more.
+    /// Allocations, offers and task counts that refer to agents which are not in the view yet, or
+    /// not any more.
     unknown_agents: HashMap<AgentId, Load>,
     offers: HashMap<OfferId, (FrameworkId, usize)>,
     inverse_offers: HashMap<String, (FrameworkId, usize)>,
@@ -255,7 +258,8 @@ impl State {
         }
         self.last_event += 1;
         if self.events.len() >= EVENTS_MAX || self.events_bytes >= EVENTS_BYTES_MAX {
-            // Drop the unpublished events. Subscribers notice the gap in the sequence numbers and are disconnected.
+            // Drop the unpublished events. Subscribers notice the gap in the sequence numbers and
+            // are disconnected.
             self.take_events();
         }
         let cell = EventCell::new(event_data);
@@ -275,8 +279,8 @@ impl State {
     }
 }
 
-/// Applies `change` to an agent's [`Load`] (allocations, offers and task counts). If the agent is not in the view, its
-/// load is kept in `unknown_agents`.
+/// Applies `change` to an agent's [`Load`] (allocations, offers and task counts). If the agent is
+/// not in the view, its load is kept in `unknown_agents`.
 fn with_load(
     agents: &mut Agents,
     index: &HashMap<AgentId, (AgentList, usize)>,

@@ -7,20 +7,21 @@ use prost::Message;
 
 use super::role::Direction;
 
-/// A sum of resources from which the added parts can be subtracted again. Plain scalars are summed as numbers. Other
-/// resources, such as ports and volumes, are reference-counted: the same port range can occur on many agents, and must
-/// stay in the sum until its last occurrence is subtracted.
+/// A sum of resources from which the added parts can be subtracted again. Plain scalars are summed
+/// as numbers. Other resources, such as ports and volumes, are reference-counted: the same port
+/// range can occur on many agents, and must stay in the sum until its last occurrence is
+/// subtracted.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Sum {
     scalars: Resources,
-    /// The resources that are not plain scalars, such as ports and volumes, each with the number of times that it was
-    /// added. The key is the resource's protobuf encoding.
+    /// The resources that are not plain scalars, such as ports and volumes, each with the number of
+    /// times that it was added. The key is the resource's protobuf encoding.
     others: BTreeMap<Vec<u8>, (Resource, u32)>,
 }
 
-/// Returns whether a resource is a plain scalar that is summed in `Sum::scalars`. That list must stay short,
-/// because updating it takes linear time. Dynamically reserved resources are therefore excluded: a framework
-/// can have hundreds of different reservations on each agent.
+/// Returns whether a resource is a plain scalar that is summed in `Sum::scalars`. That list must
+/// stay short, because updating it takes linear time. Dynamically reserved resources are therefore
+/// excluded: a framework can have hundreds of different reservations on each agent.
 fn is_plain_scalar(resource: &Resource) -> bool {
     matches!(resource.value, Value::Scalar(_))
         && resource.disk.is_none()

@@ -1,5 +1,5 @@
-//! A task's entry in the view. The task is stored as encoded protobuf, which takes a tenth of the memory of the decoded
-//! task.
+//! A task's entry in the view. The task is stored as encoded protobuf, which takes a tenth of the
+//! memory of the decoded task.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -39,8 +39,8 @@ const ALLOCATION_INFO: u64 = 11;
 /// Field number of `v1::Label::key`.
 const LABEL_KEY: u64 = 1;
 
-/// Returns the part of a status to store. Drops `data`, and reduces a very large status to its essential fields
-/// and the start of its message.
+/// Returns the part of a status to store. Drops `data`, and reduces a very large status to its
+/// essential fields and the start of its message.
 fn status_to_store(status: &v1::TaskStatus) -> Cow<'_, v1::TaskStatus> {
     let without_data = match status.data {
         None => Cow::Borrowed(status),
@@ -52,8 +52,8 @@ fn status_to_store(status: &v1::TaskStatus) -> Cow<'_, v1::TaskStatus> {
     }
 }
 
-/// Returns the encoded task with the labels of the agent's plugins, which replace its own labels of the same key. Does
-/// not decode the task's labels, of which there can be tens of thousands.
+/// Returns the encoded task with the labels of the agent's plugins, which replace its own labels of
+/// the same key. Does not decode the task's labels, of which there can be tens of thousands.
 fn with_plugin_labels(mut task: Vec<u8>, added: Option<&v1::Labels>) -> Vec<u8> {
     let Some(added) = added.filter(|added| added.encoded_len() <= STATUS_BYTES_MAX) else {
         return task;
@@ -80,8 +80,8 @@ pub(super) struct TaskEntry {
     bytes: Bytes,
     start_time: f64,
     state: i32,
-    /// True once the labels of the agent's plugins are merged. They never change, and merging them again would let a
-    /// compromised agent grow the entry without limit.
+    /// True once the labels of the agent's plugins are merged. They never change, and merging them
+    /// again would let a compromised agent grow the entry without limit.
     has_plugin_labels: bool,
 }
 
@@ -100,9 +100,9 @@ impl TaskEntry {
         }
     }
 
-    /// Encodes a task. `before` is the task's previous entry; the new statuses are appended to its statuses. As in
-    /// Mesos, a new status replaces the last status if both have the same state, and the `data` field of a status is
-    /// not stored.
+    /// Encodes a task. `before` is the task's previous entry; the new statuses are appended to its
+    /// statuses. As in Mesos, a new status replaces the last status if both have the same state,
+    /// and the `data` field of a status is not stored.
     pub(super) fn new(mut task: v1::Task, before: Option<&TaskEntry>) -> TaskEntry {
         let earlier = before.filter(|before| before.has_plugin_labels).map(TaskEntry::decode);
         let mut statuses = earlier.iter().chain(Some(&task)).flat_map(|task| &task.statuses);
@@ -129,8 +129,8 @@ impl TaskEntry {
         TaskEntry::from_encoded(with_plugin_labels(bytes, added.as_ref()).into(), added.is_some())
     }
 
-    /// Returns a copy of this entry with the update applied, without decoding the task. The result is the same as
-    /// encoding the whole updated task with [`new`](Self::new).
+    /// Returns a copy of this entry with the update applied, without decoding the task. The result
+    /// is the same as encoding the whole updated task with [`new`](Self::new).
     pub(super) fn with_delta(&self, delta: &TaskDelta) -> TaskEntry {
         let status = delta.status.as_deref().map(status_to_store);
         let status_len = status.as_ref().map_or(0, |status| status.encoded_len());
@@ -171,9 +171,9 @@ impl TaskEntry {
         )
     }
 
-    /// Returns the byte ranges of the task's stored statuses to keep when `new_count` statuses are added.
-    /// `next_state` is the task state in the first new status. If the last stored status has that same state,
-    /// it is not kept.
+    /// Returns the byte ranges of the task's stored statuses to keep when `new_count` statuses are
+    /// added. `next_state` is the task state in the first new status. If the last stored status has
+    /// that same state, it is not kept.
     fn kept_statuses(
         &self,
         next_state: Option<i32>,
@@ -245,8 +245,8 @@ impl TaskEntry {
         self.state
     }
 
-    /// Returns the sort key of `/tasks`: the time of the first status in seconds since 1970, or negative
-    /// infinity without a status.
+    /// Returns the sort key of `/tasks`: the time of the first status in seconds since 1970, or
+    /// negative infinity without a status.
     pub(super) fn start_time(&self) -> f64 {
         self.start_time
     }
@@ -264,7 +264,8 @@ impl TaskEntry {
         v1::TaskStatus::decode(&self.bytes[last.content]).ok()
     }
 
-    /// Decodes only the task's resources. The rest of the task can have tens of thousands of labels.
+    /// Decodes only the task's resources. The rest of the task can have tens of thousands of
+    /// labels.
     pub(super) fn resources(&self) -> Resources {
         let messages: Vec<_> = scan::fields(&self.bytes)
             .filter(|field| field.number == RESOURCES)
@@ -411,7 +412,8 @@ mod tests {
             updated.status_update_state = Some(state as i32);
             updated.status_update_uuid = (index % 2 == 0).then(|| "uuid".into());
             updated.statuses = task(state, index as f64).statuses;
-            // The status of a command task names an executor, although the task itself has no executor id.
+            // The status of a command task names an executor, although the task itself has no
+            // executor id.
             updated.statuses[0].executor_id = Some(v1::ExecutorId { value: "t".into() });
             let delta = TaskDelta {
                 framework: "f".into(),

@@ -137,8 +137,8 @@ fn read(view: &View, read: Read) -> Response {
     response
 }
 
-/// Removes all empty lists from a JSON value, so that two responses can be compared. The generated JSON mapping omits
-/// empty lists, but responses such as GET_STATE include them, as in Mesos.
+/// Removes all empty lists from a JSON value, so that two responses can be compared. The generated
+/// JSON mapping omits empty lists, but responses such as GET_STATE include them, as in Mesos.
 fn without_empty_lists(value: serde_json::Value) -> serde_json::Value {
     use serde_json::Value;
     match value {

@@ -29,8 +29,8 @@ pub(crate) struct Totals {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Sums {
     pub(super) totals: Totals,
-    /// Number of users of each shared volume, keyed by the volume's protobuf encoding. A volume's disk space counts
-    /// once in the totals, however many users it has.
+    /// Number of users of each shared volume, keyed by the volume's protobuf encoding. A volume's
+    /// disk space counts once in the totals, however many users it has.
     used_shared: BTreeMap<Vec<u8>, u32>,
 }
 
@@ -51,7 +51,8 @@ impl Sums {
     }
 }
 
-/// Updates a volume's reference count. Returns whether the first user was added or the last removed.
+/// Updates a volume's reference count. Returns whether the first user was added or the last
+/// removed.
 fn update_user_count(
     users: &mut BTreeMap<Vec<u8>, u32>,
     volume: &Resource,

@@ -24,8 +24,8 @@ use super::task::TaskEntry;
 pub(super) struct Viewer(Caller);
 
 impl Viewer {
-    /// Returns a filter for the caller's permissions, or `None` if the caller may see everything, which is the usual
-    /// case.
+    /// Returns a filter for the caller's permissions, or `None` if the caller may see everything,
+    /// which is the usual case.
     pub(super) fn of(caller: &Caller) -> Option<Viewer> {
         let views =
             [Action::ViewFrameworks, Action::ViewTasks, Action::ViewExecutors, Action::ViewRoles];
@@ -62,8 +62,8 @@ impl Viewer {
         parsed.is_ok_and(|operation| self.0.may_view_resources(&operation.consumed()))
     }
 
-    /// Removes the resources and offers that a visible framework has in roles outside the caller's grants. Their
-    /// reservations and volumes name the apps of other teams.
+    /// Removes the resources and offers that a visible framework has in roles outside the caller's
+    /// grants. Their reservations and volumes name the apps of other teams.
     pub(super) fn without_other_roles(&self, entry: &FrameworkEntry) -> FrameworkEntry {
         if self.0.may(Action::ViewFrameworks, Some(&entry.facts.info.user)) {
             return entry.clone();
@@ -104,8 +104,9 @@ impl Viewer {
         }))
     }
 
-    /// Returns a copy of an agent's entry with only the resources and frameworks that the caller may see. `frameworks`
-    /// holds the ids of the visible frameworks; if it is `None`, the copy lists no frameworks.
+    /// Returns a copy of an agent's entry with only the resources and frameworks that the caller
+    /// may see. `frameworks` holds the ids of the visible frameworks; if it is `None`, the copy
+    /// lists no frameworks.
     pub(super) fn filter_agent(
         &self,
         entry: &AgentEntry,
@@ -156,8 +157,9 @@ impl Viewer {
 }
 
 impl Snapshot {
-    /// Iterates over the orphan tasks that `viewer` may see, or over all orphan tasks if `viewer` is `None`. The ACLs
-    /// need the framework's user, so a viewer cannot see a task whose framework is not in the history.
+    /// Iterates over the orphan tasks that `viewer` may see, or over all orphan tasks if `viewer`
+    /// is `None`. The ACLs need the framework's user, so a viewer cannot see a task whose framework
+    /// is not in the history.
     pub(super) fn visible_orphan_tasks(
         &self,
         viewer: Option<&Viewer>,

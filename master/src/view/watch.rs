@@ -1,5 +1,5 @@
-//! Broadcasts events to subscribers. The leader loop only records events; a separate task batches them every
-//! few milliseconds, and all subscribers share the encoded bytes.
+//! Broadcasts events to subscribers. The leader loop only records events; a separate task batches
+//! them every few milliseconds, and all subscribers share the encoded bytes.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,31 +23,35 @@ use super::snapshot::{Read, Snapshot};
 use super::visibility::Viewer;
 use crate::api::Encoding;
 
-/// Base interval at which batches of events are published. Each subscriber adds `BATCH_INTERVAL_PER_LISTENER` to the
-/// interval, because a batch costs one socket write per subscriber, and a thousand writes take almost ten milliseconds.
+/// Base interval at which batches of events are published. Each subscriber adds
+/// `BATCH_INTERVAL_PER_LISTENER` to the interval, because a batch costs one socket write per
+/// subscriber, and a thousand writes take almost ten milliseconds.
 const BATCH_INTERVAL: Duration = Duration::from_millis(10);
 const BATCH_INTERVAL_PER_LISTENER: Duration = Duration::from_micros(15);
-/// Maximum number of events that are published in one batch. The publishing Tokio task yields between batches.
+/// Maximum number of events that are published in one batch. The publishing Tokio task yields
+/// between batches.
 const BATCH_EVENTS: usize = 4096;
-/// A batch of up to this many events is sent as one HTTP chunk per event, because some clients expect one record per
-/// chunk. The events of a larger batch share a chunk: those clients could not keep up with that many events anyway.
+/// A batch of up to this many events is sent as one HTTP chunk per event, because some clients
+/// expect one record per chunk. The events of a larger batch share a chunk: those clients could not
+/// keep up with that many events anyway.
 const UNJOINED_EVENTS_MAX: usize = 8;
-/// Size in bytes of the buffer that keeps published events for subscribers that have not read them yet. All subscribers
-/// share it.
+/// Size in bytes of the buffer that keeps published events for subscribers that have not read them
+/// yet. All subscribers share it.
 ///
 /// If some subscribers use JSON and some use protobuf, both encodings of an event count.
 const KEPT_BYTES: usize = 64 * 1024 * 1024;
-/// Maximum number of event batches that are kept for slow subscribers. That is about ten seconds of events in a busy
-/// cluster.
+/// Maximum number of event batches that are kept for slow subscribers. That is about ten seconds of
+/// events in a busy cluster.
 const KEPT_BATCHES: usize = 1024;
-/// A subscriber stops taking event batches from the shared buffer once it holds this many bytes. This bounds the memory
-/// of a stalled subscriber, whose events stay in memory until its client reads them. Subscribers take only whole
-/// batches, so a batch is also ended once it reaches this size.
+/// A subscriber stops taking event batches from the shared buffer once it holds this many bytes.
+/// This bounds the memory of a stalled subscriber, whose events stay in memory until its client
+/// reads them. Subscribers take only whole batches, so a batch is also ended once it reaches this
+/// size.
 const TAKEN_BYTES: usize = 256 * 1024;
 /// Heartbeat interval, as in Mesos.
 pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
-/// Maximum size in bytes up to which the SUBSCRIBED event, which contains the cluster state, is sent as a single HTTP
-/// chunk.
+/// Maximum size in bytes up to which the SUBSCRIBED event, which contains the cluster state, is
+/// sent as a single HTTP chunk.
 const SINGLE_CHUNK_BYTES_MAX: usize = 1024 * 1024;
 /// Approximate length of a log line about a closed subscription, for the log's rate limit.
 const LOG_LINE_BYTES: usize = 160;
@@ -102,7 +106,8 @@ struct Batch {
     /// Sequence number of the first event.
     first: u64,
     cells: Vec<Arc<EventCell>>,
-    /// Total size of the events in all encodings that subscribers use, plus the data of large events.
+    /// Total size of the events in all encodings that subscribers use, plus the data of large
+    /// events.
     bytes: usize,
     protobuf: OnceLock<Bytes>,
     json: OnceLock<Bytes>,
@@ -160,8 +165,8 @@ impl Broadcaster {
         let mut retained = self.retained.lock();
         retained.bytes += batch.bytes;
         retained.batches.push_back(Arc::new(batch));
-        // Drop the oldest batches until the buffer is within its limits. Always keep the newest batch, even if it alone
-        // exceeds them.
+        // Drop the oldest batches until the buffer is within its limits. Always keep the newest
+        // batch, even if it alone exceeds them.
         while retained.batches.len() > 1
             && (retained.bytes > KEPT_BYTES || retained.batches.len() > KEPT_BATCHES)
         {
@@ -178,8 +183,8 @@ impl View {
     pub(crate) async fn run_publisher(self) {
         let mut sweeps = interval_at(Instant::now() + IDLE_TIMEOUT, IDLE_TIMEOUT);
         loop {
-            // Both arms are cancel-safe. `Notify` stores a permit, so no wake-up is lost. A delayed `sweeps` tick only
-            // postpones the eviction of unused cached encodings.
+            // Both arms are cancel-safe. `Notify` stores a permit, so no wake-up is lost. A delayed
+            // `sweeps` tick only postpones the eviction of unused cached encodings.
             tokio::select! {
                 () = self.broadcaster.events_pending.notified() => {}
                 _ = sweeps.tick() => {
@@ -202,15 +207,18 @@ impl View {
             let mut state = self.state.lock();
             (state.take_events(), state.last_event + 1)
         };
-        // Look up which encodings the subscribers use only after taking the events. A subscriber that registers after
-        // this point starts from a snapshot that includes these events, so it does not need them in its encoding.
+        // Look up which encodings the subscribers use only after taking the events. A subscriber
+        // that registers after this point starts from a snapshot that includes these events, so it
+        // does not need them in its encoding.
         let encodings = self.broadcaster.encodings();
         let mut first = end - cells.len() as u64;
-        // Move the events into their batches, so that an event is freed as soon as its batch leaves the buffer.
+        // Move the events into their batches, so that an event is freed as soon as its batch leaves
+        // the buffer.
         let mut rest = cells.into_iter();
         while !rest.as_slice().is_empty() {
-            // Take events for the next batch until it reaches the limit on count or size. The size of an event covers
-            // its data and its encodings, which all stay in memory; the size also counts against `KEPT_BYTES`.
+            // Take events for the next batch until it reaches the limit on count or size. The size
+            // of an event covers its data and its encodings, which all stay in memory; the size
+            // also counts against `KEPT_BYTES`.
             let (mut cells, mut bytes) = (Vec::new(), 0);
             while cells.len() < BATCH_EVENTS && bytes < TAKEN_BYTES {
                 let Some(cell) = rest.next() else { break };
@@ -226,17 +234,17 @@ impl View {
             self.broadcaster.push_batch(batch);
             tokio::task::yield_now().await;
         }
-        // Free the buffered events if there are no subscribers. Holding the `listeners` lock keeps a new subscriber
-        // from registering in the meantime. A subscriber that registers afterwards starts from a snapshot and does not
-        // need these events.
+        // Free the buffered events if there are no subscribers. Holding the `listeners` lock keeps
+        // a new subscriber from registering in the meantime. A subscriber that registers afterwards
+        // starts from a snapshot and does not need these events.
         let listeners = self.broadcaster.listeners.lock();
         if listeners.is_empty() {
             *self.broadcaster.retained.lock() = RetainedBatches::default();
         }
     }
 
-    /// Closes the event streams of all subscribers. Called when the ACLs change, because each stream is filtered by the
-    /// permissions that its subscriber had when it subscribed.
+    /// Closes the event streams of all subscribers. Called when the ACLs change, because each
+    /// stream is filtered by the permissions that its subscriber had when it subscribed.
     pub(crate) fn disconnect_listeners(&self) {
         self.broadcaster
             .listeners
@@ -245,9 +253,9 @@ impl View {
             .for_each(|listener| listener.close_signal.notify_one());
     }
 
-    /// Subscribes to the current state and all later events. If that exceeds the subscriber limit, closes the oldest
-    /// subscription of the principal that has the most subscriptions. One principal therefore cannot displace all other
-    /// principals.
+    /// Subscribes to the current state and all later events. If that exceeds the subscriber limit,
+    /// closes the oldest subscription of the principal that has the most subscriptions. One
+    /// principal therefore cannot displace all other principals.
     pub(crate) fn watch(&self, caller: &Caller, encoding: Encoding) -> Watch {
         let id = self.broadcaster.next_id.fetch_add(1, Ordering::Relaxed);
         let close_signal = Arc::new(Notify::new());
@@ -271,7 +279,8 @@ impl View {
                      the principal that has the most subscriptions"
                 );
             }
-            // The notification is not lost if the subscriber is busy: `Notify` stores it until the subscriber polls.
+            // The notification is not lost if the subscriber is busy: `Notify` stores it until the
+            // subscriber polls.
             surplus.close_signal.notify_one();
         }
         let snapshot = {
@@ -280,8 +289,9 @@ impl View {
             Snapshot::of(&state, false, &self.last_requests)
         };
         drop(listeners);
-        // Read the ACLs only after registering the subscriber. An ACL change closes the streams of registered
-        // subscribers only, so in the opposite order a change between the two steps would be missed.
+        // Read the ACLs only after registering the subscriber. An ACL change closes the streams of
+        // registered subscribers only, so in the opposite order a change between the two steps
+        // would be missed.
         let caller = &caller.refreshed();
         let next = snapshot.last_event + 1;
         let mut heartbeats = interval_at(Instant::now() + HEARTBEAT_INTERVAL, HEARTBEAT_INTERVAL);
@@ -302,8 +312,8 @@ impl View {
     }
 }
 
-/// Removes the oldest listener of the principal that has the most listeners. All callers without a principal count as
-/// one principal.
+/// Removes the oldest listener of the principal that has the most listeners. All callers without a
+/// principal count as one principal.
 fn take_surplus(listeners: &mut VecDeque<Listener>) -> Option<Listener> {
     let mut counts = HashMap::<Option<&str>, usize>::new();
     for listener in &*listeners {
@@ -329,7 +339,8 @@ pub(crate) struct Watch {
     newest: watch::Receiver<u64>,
     heartbeats: Interval,
     close_signal: Arc<Notify>,
-    /// True if each event must be returned separately, as gRPC needs, instead of being joined with other events.
+    /// True if each event must be returned separately, as gRPC needs, instead of being joined with
+    /// other events.
     separate_events: bool,
 }
 
@@ -350,15 +361,16 @@ impl Watch {
         }
     }
 
-    /// Waits for the next events, and returns them as RecordIO records. The caller should send each element of the
-    /// result as one HTTP chunk.
+    /// Waits for the next events, and returns them as RecordIO records. The caller should send each
+    /// element of the result as one HTTP chunk.
     ///
     /// # Errors
     /// Returns the reason why the subscription ended.
     pub(crate) async fn records(&mut self) -> Result<Vec<Bytes>, CloseReason> {
         loop {
-            // Check whether the subscriber must be disconnected before taking events. The `select!` below checks that
-            // too, but a subscriber that always has unread events never reaches it.
+            // Check whether the subscriber must be disconnected before taking events. The `select!`
+            // below checks that too, but a subscriber that always has unread events never reaches
+            // it.
             if self.close_signal.notified().now_or_never().is_some() {
                 return Err(CloseReason::Evicted);
             }
@@ -449,7 +461,8 @@ impl Drop for Watch {
     }
 }
 
-/// Encodes the SUBSCRIBED event, which contains the whole state, without the RecordIO length prefix.
+/// Encodes the SUBSCRIBED event, which contains the whole state, without the RecordIO length
+/// prefix.
 fn encode_subscribed(snapshot: &Snapshot, encoding: Encoding) -> ChunkedBody {
     let mut parts = Parts::default();
     match encoding {

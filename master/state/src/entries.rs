@@ -35,7 +35,8 @@ pub(crate) fn all(records: &Records, namespace: &Namespace) -> Vec<Entry> {
     found.filter_map(|record| to_entry(record.key.strip_prefix(&root)?, record)).collect()
 }
 
-/// Applies a write. `lease` is the caller's lease; without it, the namespace's lease must be free or expired.
+/// Applies a write. `lease` is the caller's lease; without it, the namespace's lease must be free
+/// or expired.
 pub(crate) fn write(
     records: &mut Records,
     namespace: &Namespace,
@@ -61,7 +62,8 @@ pub(crate) fn write(
             let lease = LeaseRecord { last_sequence: sequence, last_version: version, ..lease };
             put(namespace.lease(), namespace.principal, Value::Lease(lease))
         }),
-        // Revoke an expired lease. Its holder could otherwise renew it, and continue unaware of this write.
+        // Revoke an expired lease. Its holder could otherwise renew it, and continue unaware of
+        // this write.
         None => records.get(&namespace.lease()).map(|_| delete(namespace.lease())),
     };
     let changes = changes.into_iter().map(|change| {

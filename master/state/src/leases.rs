@@ -1,7 +1,8 @@
 //! Leases, with which the copies of a scheduler elect their leader.
 //!
-//! Safety does not depend on clocks: an epoch is valid until a record in the log ends it. Time only decides when another
-//! candidate may write that record. Renewals are therefore not replicated, and a new leading master restarts all timers.
+//! Safety does not depend on clocks: an epoch is valid until a record in the log ends it. Time only
+//! decides when another candidate may write that record. Renewals are therefore not replicated, and
+//! a new leading master restarts all timers.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -56,7 +57,8 @@ impl Leases {
         (remaining_ms > 0).then_some(lease)
     }
 
-    /// Gives the lease to a candidate, unless another candidate holds it. A repeated call renews the lease.
+    /// Gives the lease to a candidate, unless another candidate holds it. A repeated call renews
+    /// the lease.
     pub(crate) fn acquire(
         &mut self,
         now: Now,

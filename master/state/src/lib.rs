@@ -1,9 +1,10 @@
-//! The state that the masters keep for frameworks: a key-value store, leases, DNS names and the cluster network,
-//! without I/O.
+//! The state that the masters keep for frameworks: a key-value store, leases, DNS names and the
+//! cluster network, without I/O.
 //!
-//! Every master has a [`State`] beside its core. A follower feeds it the committed records. The leader also passes it
-//! the calls of frameworks, and carries out the resulting [`Effect`]s. A response may show uncommitted changes, so the
-//! shell holds it back until they are committed and a quorum has confirmed the leadership.
+//! Every master has a [`State`] beside its core. A follower feeds it the committed records. The
+//! leader also passes it the calls of frameworks, and carries out the resulting [`Effect`]s. A
+//! response may show uncommitted changes, so the shell holds it back until they are committed and a
+//! quorum has confirmed the leadership.
 //!
 //! | module | contents |
 //! |---|---|

@@ -1,7 +1,8 @@
 //! The cluster network on the leader: subnets, stable addresses, and the addresses of each role.
 //!
-//! Calls and changes of the core only mark agents and tasks as stale. [`Network::refresh`] then brings their records up
-//! to date, and emits the [`NetworkChange`]s for the agents. A new leader derives all indexes from the records.
+//! Calls and changes of the core only mark agents and tasks as stale. [`Network::refresh`] then
+//! brings their records up to date, and emits the [`NetworkChange`]s for the agents. A new leader
+//! derives all indexes from the records.
 //!
 //! | module | contents |
 //! |---|---|
@@ -205,10 +206,12 @@ impl Network {
         backends::instances(claims.named(name), endpoints)
     }
 
-    /// Returns whether `address` belongs to a task on the cluster network, and `agent` has no tunnel that leads there.
+    /// Returns whether `address` belongs to a task on the cluster network, and `agent` has no
+    /// tunnel that leads there.
     pub(crate) fn is_out_of_reach(&self, agent: &AgentId, task: &TaskKey, address: IpAddr) -> bool {
         let Some(Tables { settings, subnets, endpoints, .. }) = &self.tables else { return false };
-        // An agent keeps its routes during a failover, so the lack of a report is no sign of trouble.
+        // An agent keeps its routes during a failover, so the lack of a report is no sign of
+        // trouble.
         let has_tunnel = subnets.of(agent).is_some_and(|subnet| {
             let member = self.members.get(agent);
             member.is_none_or(|member| member.problem.is_empty() || member.subnet == Some(subnet))

@@ -19,14 +19,14 @@ use crate::network::claim_bytes;
 const PRINCIPAL_BYTES_MAX: usize = 256 << 20;
 /// Maximum size of all records: half of the largest snapshot that a master accepts.
 const TOTAL_BYTES_MAX: usize = 512 << 20;
-/// Part of the total that only principals with at most [`SMALL_PRINCIPAL_BYTES`] may use, so that two large principals
-/// cannot stop all other schedulers.
+/// Part of the total that only principals with at most [`SMALL_PRINCIPAL_BYTES`] may use, so that
+/// two large principals cannot stop all other schedulers.
 const RESERVE_BYTES: usize = 128 << 20;
 const SMALL_PRINCIPAL_BYTES: usize = 32 << 20;
 /// Estimated memory of a record beyond its encoding and the second copy of its key.
 const RECORD_OVERHEAD_BYTES: usize = 256;
-/// Maximum number of one principal's leases. Leases have a limit of their own, because a scheduler whose store is full
-/// needs its lease to delete keys.
+/// Maximum number of one principal's leases. Leases have a limit of their own, because a scheduler
+/// whose store is full needs its lease to delete keys.
 const LEASES_MAX: usize = 1024;
 /// Maximum size of an atomic change. The rest of a command is for its framing.
 const COMMIT_BYTES_MAX: usize = COMMAND_BYTES_MAX - 64;
@@ -40,12 +40,13 @@ const PAGE_BYTES: usize = 1 << 20;
 pub enum Effect {
     /// Append the command to the replicated log.
     Persist(PutState),
-    /// End the subscriptions that the lease with this epoch fences, and wake the candidates that wait for it.
+    /// End the subscriptions that the lease with this epoch fences, and wake the candidates that
+    /// wait for it.
     LeaseEnded { epoch: u64 },
 }
 
-/// A kind of change that is stored even while the disk is full. Each kind has its own budget, so that changing names
-/// cannot prevent an election.
+/// A kind of change that is stored even while the disk is full. Each kind has its own budget, so
+/// that changing names cannot prevent an election.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Allowance {
     /// Leases, deletions and essential writes.
@@ -64,12 +65,14 @@ struct FullDisk {
 pub(crate) struct Records {
     by_key: BTreeMap<String, StateRecord>,
     bytes: Budget<Option<Principal>>,
-    /// Cluster names have their own budget, so that they never keep a scheduler from storing its keys.
+    /// Cluster names have their own budget, so that they never keep a scheduler from storing its
+    /// keys.
     cluster_name_bytes: Budget<Option<Principal>>,
     leases: Budget<Option<Principal>>,
     full_disk: Option<FullDisk>,
     effects: VecDeque<Effect>,
-    /// The keys of the published names that this leader has written since the network last read them.
+    /// The keys of the published names that this leader has written since the network last read
+    /// them.
     changed_names: BTreeSet<String>,
     /// See `Counters.restored_revision`.
     pub(crate) restored_revision: u64,
@@ -150,7 +153,8 @@ impl Records {
         self.full_disk.as_ref().map(|full_disk| full_disk.refusal.to_string())
     }
 
-    /// Writes the records of a call atomically, if they are within the limits. Their keys must differ.
+    /// Writes the records of a call atomically, if they are within the limits. Their keys must
+    /// differ.
     pub(crate) fn commit(
         &mut self,
         principal: &str,
@@ -180,7 +184,8 @@ impl Records {
         Ok(())
     }
 
-    /// Writes a record on the master's own behalf, regardless of the limits. Does nothing on a follower.
+    /// Writes a record on the master's own behalf, regardless of the limits. Does nothing on a
+    /// follower.
     pub(crate) fn maintain(&mut self, record: StateRecord) {
         if self.is_leader {
             self.write(PutState { records: vec![record] });

@@ -30,7 +30,8 @@ pub struct State {
 }
 
 impl State {
-    /// Creates an empty state in which each zone of `zone_owners`, a DNS label, belongs only to the given principal.
+    /// Creates an empty state in which each zone of `zone_owners`, a DNS label, belongs only to the
+    /// given principal.
     pub fn new(zone_owners: BTreeMap<String, Principal>) -> State {
         State { zones: Zones::new(zone_owners), ..State::default() }
     }
@@ -67,10 +68,12 @@ impl State {
         self.records.set_shortage(shortage);
     }
 
-    /// Executes a call of the authenticated `principal`. It never waits, even if a `GetLease` asks for that.
+    /// Executes a call of the authenticated `principal`. It never waits, even if a `GetLease` asks
+    /// for that.
     ///
     /// # Errors
-    /// The call is invalid or exceeds a limit. A lost lease and a version conflict are regular responses.
+    /// The call is invalid or exceeds a limit. A lost lease and a version conflict are regular
+    /// responses.
     pub fn call(
         &mut self,
         now: Now,
@@ -113,7 +116,8 @@ impl State {
         Ok(response)
     }
 
-    /// Returns all entries of a namespace, for a part of the master that keeps its own records there.
+    /// Returns all entries of a namespace, for a part of the master that keeps its own records
+    /// there.
     pub fn entries(&self, principal: &str, namespace: &str) -> Vec<Entry> {
         let Ok(namespace) = Namespace::new(Some(principal), namespace) else { return Vec::new() };
         entries::all(&self.records, &namespace)
@@ -125,7 +129,8 @@ impl State {
         leases::stored(&self.records, &namespace).is_some_and(|lease| lease.epoch == fence.epoch)
     }
 
-    /// Returns the instances behind a DNS name. `locate` is [`Master::locate_task`](mezzo_master_core::Master::locate_task).
+    /// Returns the instances behind a DNS name. `locate` is
+    /// [`Master::locate_task`](mezzo_master_core::Master::locate_task).
     pub fn lookup<'a>(
         &self,
         request: LookupRequest,
@@ -158,7 +163,8 @@ impl State {
         self.network.update(&mut self.records, cluster, request)
     }
 
-    /// Takes an agent's description of its machine. The next refresh returns the agent's membership.
+    /// Takes an agent's description of its machine. The next refresh returns the agent's
+    /// membership.
     ///
     /// # Errors
     /// The caller is not that agent, or the request exceeds a limit.
@@ -171,8 +177,8 @@ impl State {
         self.network.report(cluster, watcher, request)
     }
 
-    /// Updates the cluster network after calls and observed changes. Agents may see the returned changes once the
-    /// resulting effects are committed.
+    /// Updates the cluster network after calls and observed changes. Agents may see the returned
+    /// changes once the resulting effects are committed.
     pub fn refresh_network(&mut self, cluster: &dyn Cluster) -> Vec<NetworkChange> {
         self.network.refresh(&mut self.records, &self.zones, cluster)
     }

@@ -1,7 +1,8 @@
 //! The master's state, as this crate reads it.
 //!
-//! The master implements these traits on the entries that its other readers use, so the web interface needs no copy of
-//! the state. An entry never changes; the master replaces it. Times are seconds since 1970.
+//! The master implements these traits on the entries that its other readers use, so the web
+//! interface needs no copy of the state. An entry never changes; the master replaces it. Times are
+//! seconds since 1970.
 
 use std::sync::Arc;
 
@@ -38,14 +39,15 @@ pub trait Agent {
     fn info(&self) -> &v1::AgentInfo;
     fn version(&self) -> &str;
     fn state(&self) -> AgentState;
-    /// Returns whether the agent has registered with this leader, and is neither unreachable nor gone.
+    /// Returns whether the agent has registered with this leader, and is neither unreachable nor
+    /// gone.
     fn is_registered(&self) -> bool;
     /// Returns whether the agent is suspect, and frameworks may not start spares for its tasks.
     fn has_spares_held(&self) -> bool;
     /// Returns the faults that the agent reports about its machine.
     fn problems(&self) -> AgentProblems;
-    /// Returns the time of a suspect agent's last answer, or else the start of the drain, or else the time of the last
-    /// change of the connection.
+    /// Returns the time of a suspect agent's last answer, or else the start of the drain, or else
+    /// the time of the last change of the connection.
     fn since(&self) -> f64;
     fn registered_at(&self) -> f64;
     fn total(&self) -> &Resources;
@@ -78,7 +80,8 @@ pub trait Framework {
     /// Returns the current, unreachable and completed tasks.
     fn task_pages(&self) -> Iter<'_, &dyn TaskPage>;
 
-    /// Returns whether the framework plans to leave its tasks alone for a year or more, like `mezzo run --detach`.
+    /// Returns whether the framework plans to leave its tasks alone for a year or more, like
+    /// `mezzo run --detach`.
     fn is_detached(&self) -> bool {
         self.info().failover_timeout() >= 365.0 * 24.0 * 3600.0
     }
@@ -95,7 +98,8 @@ pub trait TaskPage {
     fn tasks(&self) -> Iter<'_, &dyn Task>;
 }
 
-/// An encoded task. Only `state` and `started_at` are cheap enough to call for all tasks of a large cluster.
+/// An encoded task. Only `state` and `started_at` are cheap enough to call for all tasks of a large
+/// cluster.
 pub trait Task {
     fn state(&self) -> v1::TaskState;
     /// Returns the time of the first status.
@@ -166,7 +170,8 @@ pub struct Totals {
     pub offered: Quantities,
 }
 
-/// An agent's condition, or else the state of its connection, or else the state that operators have set.
+/// An agent's condition, or else the state of its connection, or else the state that operators have
+/// set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "snake_case")]

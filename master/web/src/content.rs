@@ -5,7 +5,8 @@ use indexmap::IndexMap;
 use mezzo_types::Quantities;
 use serde::{Serialize, Serializer};
 
-/// Maximum length of a name or message in a list. Frameworks choose these texts, which can be very long.
+/// Maximum length of a name or message in a list. Frameworks choose these texts, which can be very
+/// long.
 const TEXT_BYTES_MAX: usize = 256;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -35,7 +36,8 @@ pub(crate) struct Amounts(pub(crate) Quantities);
 pub(crate) struct Labels(pub(crate) IndexMap<String, String>);
 
 impl Content {
-    /// Encodes a window, and makes the keys of its rows unique. `key_of` returns a row's field `key`.
+    /// Encodes a window, and makes the keys of its rows unique. `key_of` returns a row's field
+    /// `key`.
     pub(crate) fn window<R: Serialize>(
         total: usize,
         sortable: bool,

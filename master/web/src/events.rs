@@ -75,7 +75,8 @@ impl Events {
         }
     }
 
-    /// Records the end of a framework, and forgets its disconnections: every teardown begins with a disconnection.
+    /// Records the end of a framework, and forgets its disconnections: every teardown begins with a
+    /// disconnection.
     pub fn record_end(&mut self, framework: &dyn Framework) {
         let target = Target::Framework { framework_id: framework.id().to_owned() };
         self.0.retain(|event| {
@@ -99,7 +100,8 @@ impl Events {
 }
 
 impl Event {
-    /// Describes an agent whose previous state was `before`. Returns `None` if there is nothing to report.
+    /// Describes an agent whose previous state was `before`. Returns `None` if there is nothing to
+    /// report.
     pub fn of_agent(agent: &dyn Agent, before: Option<AgentState>) -> Option<Self> {
         let (hostname, state) = (&agent.info().hostname, agent.state());
         let severity = match state {
@@ -121,7 +123,8 @@ impl Event {
         })
     }
 
-    /// Describes a framework whose previous state was `before`. Returns `None` if there is nothing to report.
+    /// Describes a framework whose previous state was `before`. Returns `None` if there is nothing
+    /// to report.
     pub fn of_framework(framework: &dyn Framework, before: Option<FrameworkState>) -> Option<Self> {
         let (severity, verb) = match framework.state() {
             state if before == Some(state) => return None,
@@ -141,7 +144,8 @@ impl Event {
         })
     }
 
-    /// Describes a task's first status with a new state. Returns `None` unless the task has started or ended.
+    /// Describes a task's first status with a new state. Returns `None` unless the task has started
+    /// or ended.
     pub fn of_task(
         framework: &v1::FrameworkInfo,
         task: &dyn Task,

@@ -1,7 +1,7 @@
 //! Keeps the results of open queries up to date.
 //!
-//! A *feed* is a task that computes one query for one viewer, and holds only the newest result. Tabs with the same
-//! query share the feed, which ends when its last tab leaves.
+//! A *feed* is a task that computes one query for one viewer, and holds only the newest result.
+//! Tabs with the same query share the feed, which ends when its last tab leaves.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -31,13 +31,15 @@ use crate::reader::Reader;
 use crate::source::Source;
 use crate::viewer::Viewer;
 
-/// A feed pauses this many times as long as it computed, so that an expensive feed leaves time for cheap feeds.
+/// A feed pauses this many times as long as it computed, so that an expensive feed leaves time for
+/// cheap feeds.
 const PAUSE_FACTOR: u32 = 100;
 /// The shortest pause allows four updates a second.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 /// The longest pause, and the interval for [sampled](Query::is_sampled) queries.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
-/// Microseconds that the updates of all feeds may take: 4 % of a CPU. Beyond that, updates become less frequent.
+/// Microseconds that the updates of all feeds may take: 4 % of a CPU. Beyond that, updates become
+/// less frequent.
 const UPDATE_RATE: Rate =
     Rate { per_second: NonZeroU64::new(40_000).expect("not zero"), burst: 250_000 };
 /// Memory that is counted for each row until the size of the first result is known.
@@ -93,8 +95,8 @@ impl Feeds {
         })
     }
 
-    /// Returns the result of a query and its updates, as JSON texts. The results count against the memory of the
-    /// connection whose request has the extensions `connection`.
+    /// Returns the result of a query and its updates, as JSON texts. The results count against the
+    /// memory of the connection whose request has the extensions `connection`.
     pub fn subscribe(
         self: &Arc<Self>,
         caller: &Caller,
@@ -153,7 +155,8 @@ impl Feeds {
             }
             let _turn = self.turns.acquire(principal.clone(), 1).await;
             let mut update_time = self.update_time.lock().await;
-            // The previous duration is the estimate. Paying in advance means that leaving a feed avoids no payment.
+            // The previous duration is the estimate. Paying in advance means that leaving a feed
+            // avoids no payment.
             let cost = UPDATE_RATE.burst.min(duration.as_micros() as u64);
             while !update_time.try_take(self.created.elapsed().as_nanos() as u64, UPDATE_RATE, cost)
             {
@@ -175,7 +178,8 @@ impl Feeds {
     }
 }
 
-/// Returns the CPU time of this thread. The elapsed time would charge a feed for other work on a busy machine.
+/// Returns the CPU time of this thread. The elapsed time would charge a feed for other work on a
+/// busy machine.
 fn thread_cpu_time() -> Duration {
     let time =
         getrusage(UsageWho::RUSAGE_THREAD).map(|usage| usage.user_time() + usage.system_time());

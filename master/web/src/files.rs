@@ -25,8 +25,8 @@ const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; co
     style-src 'self' 'unsafe-inline'; img-src 'self' data:; font-src 'self'; base-uri 'none'; \
     form-action 'none'; frame-ancestors 'none'";
 
-/// Answers a request for `/`, for a file of the page, or for one of the page's routes. Returns `None` for other
-/// requests, including those below `/ui/api/`.
+/// Answers a request for `/`, for a file of the page, or for one of the page's routes. Returns
+/// `None` for other requests, including those below `/ui/api/`.
 pub fn serve_file(method: &Method, path: &str, accepts_gzip: bool) -> Option<Response> {
     if !matches!(*method, Method::GET | Method::HEAD) {
         return None;

@@ -1,4 +1,5 @@
-//! The history of the allocated resources and of the number of tasks, for the cluster and for each role.
+//! The history of the allocated resources and of the number of tasks, for the cluster and for each
+//! role.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;

@@ -1,7 +1,8 @@
 //! The server side of the web interface (`docs/internals/web.md`).
 //!
-//! A tab sends its requests over one WebSocket; `web/src/api/protocol.ts` lists the methods. This crate answers
-//! requests for the cluster's state, which it reads through [`Cluster`]. It passes all other requests to the master.
+//! A tab sends its requests over one WebSocket; `web/src/api/protocol.ts` lists the methods. This
+//! crate answers requests for the cluster's state, which it reads through [`Cluster`]. It passes
+//! all other requests to the master.
 //!
 //! | Module | Contents |
 //! |---|---|

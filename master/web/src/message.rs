@@ -26,7 +26,8 @@ pub(crate) struct ClientMessage {
     pub(crate) params: Value,
 }
 
-/// A message without a reply. [`envelopes`] builds the `data` messages around replies that are already encoded.
+/// A message without a reply. [`envelopes`] builds the `data` messages around replies that are
+/// already encoded.
 #[derive(Serialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(tag = "type", rename_all = "camelCase")]
@@ -36,10 +37,12 @@ pub(crate) enum ControlMessage {
     Heartbeat,
 }
 
-/// The replies to a request, as JSON texts. The first error ends the request. A slow tab does not poll the stream.
+/// The replies to a request, as JSON texts. The first error ends the request. A slow tab does not
+/// poll the stream.
 pub type Replies = BoxStream<'static, Result<String, Failure>>;
 
-/// The reason why a request failed, with an HTTP status code. After 502 or 503, a retry may succeed.
+/// The reason why a request failed, with an HTTP status code. After 502 or 503, a retry may
+/// succeed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, thiserror::Error)]
 #[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[error("{message}")]
@@ -50,7 +53,8 @@ pub struct Failure {
     pub code: Option<FailureCode>,
 }
 
-/// The cause of a failure that the page handles differently from other failures with the same status.
+/// The cause of a failure that the page handles differently from other failures with the same
+/// status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
@@ -118,8 +122,8 @@ pub fn reply<T: Serialize>(
     stream::once(call).map_ok(|data| encode(&data)).boxed()
 }
 
-/// Produces each reply in its own task, so that a slow tab cannot suspend work that holds a lock or a permit. A reply
-/// that waits for the tab counts against the memory of `connection`.
+/// Produces each reply in its own task, so that a slow tab cannot suspend work that holds a lock or
+/// a permit. A reply that waits for the tab counts against the memory of `connection`.
 pub(crate) fn spawned(replies: Replies, connection: Arc<Extensions>) -> Replies {
     let next = move |mut replies: Replies| {
         let connection = Arc::clone(&connection);

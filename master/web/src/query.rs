@@ -147,7 +147,8 @@ impl Query {
         if let Subject::Window(window) = &self.0 { window.count } else { 1 }
     }
 
-    /// Returns whether the result depends on the time or on the replicated log, which announce no changes.
+    /// Returns whether the result depends on the time or on the replicated log, which announce no
+    /// changes.
     pub(crate) fn is_sampled(&self) -> bool {
         matches!(self.0, Subject::Overview | Subject::History | Subject::Masters)
     }

@@ -45,7 +45,8 @@ pub(crate) struct Reader<'a> {
     visible_tasks: OnceCell<TaskCounts>,
 }
 
-/// Numbers of visible tasks that hold resources, by id. The master's own counts include hidden tasks.
+/// Numbers of visible tasks that hold resources, by id. The master's own counts include hidden
+/// tasks.
 #[derive(Default)]
 struct TaskCounts {
     by_agent: HashMap<String, usize>,

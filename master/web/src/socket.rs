@@ -1,7 +1,7 @@
 //! The WebSocket of one tab.
 //!
-//! There is no queue of outgoing messages. The next reply is produced only when the socket has accepted the previous
-//! reply, so a slow tab skips states and slows down the files that it reads.
+//! There is no queue of outgoing messages. The next reply is produced only when the socket has
+//! accepted the previous reply, so a slow tab skips states and slows down the files that it reads.
 
 use std::num::NonZeroU64;
 use std::sync::Arc;
@@ -64,8 +64,9 @@ struct Tab {
     requests: StreamMap<u64, BoxStream<'static, String>>,
 }
 
-/// Answers a WebSocket handshake, and serves the tab until `end` resolves. `methods` starts each request that is not a
-/// [`Query`]. The HTTP server has already refused handshakes from other sites.
+/// Answers a WebSocket handshake, and serves the tab until `end` resolves. `methods` starts each
+/// request that is not a [`Query`]. The HTTP server has already refused handshakes from other
+/// sites.
 pub fn accept(
     mut request: Request,
     feeds: Arc<Feeds>,
@@ -91,7 +92,8 @@ pub fn accept(
         .into_response()
 }
 
-/// Returns the value of `Sec-WebSocket-Accept` if the request is a handshake (RFC 6455, section 4.2).
+/// Returns the value of `Sec-WebSocket-Accept` if the request is a handshake (RFC 6455, section
+/// 4.2).
 fn accept_key(request: &Request) -> Option<String> {
     let value = |name| request.headers().get(name).map(|value| value.as_bytes());
     let is_handshake = request.method() == Method::GET

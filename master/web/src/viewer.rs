@@ -8,8 +8,8 @@ use mezzo_types::Resources;
 
 use crate::cluster::{Framework, Task};
 
-/// A user's permissions to view. Equal viewers see the same objects, and can share results. All users who see
-/// everything are equal.
+/// A user's permissions to view. Equal viewers see the same objects, and can share results. All
+/// users who see everything are equal.
 #[derive(Debug, Clone)]
 pub(crate) struct Viewer {
     restricted: Option<Caller>,

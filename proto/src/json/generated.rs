@@ -11,8 +11,8 @@ pub trait JsonMessage: Default + Sized {
     #[doc(hidden)]
     const REQUIRED: &'static [&'static str];
 
-    /// Heap bytes that the message takes if this type is a `Box`, otherwise 0. The parser counts them towards its
-    /// memory limit.
+    /// Heap bytes that the message takes if this type is a `Box`, otherwise 0. The parser counts
+    /// them towards its memory limit.
     #[doc(hidden)]
     const BOXED_BYTES: usize = 0;
 

@@ -30,7 +30,8 @@ impl Context {
         if self.missing.is_empty() { None } else { Some(self.missing) }
     }
 
-    /// Adds the size of one list or map element to the memory count, and fails if the count exceeds the limit.
+    /// Adds the size of one list or map element to the memory count, and fails if the count exceeds
+    /// the limit.
     fn count_element<T>(&mut self) -> Result<(), JsonError> {
         self.count(size_of::<T>())
     }
@@ -72,9 +73,9 @@ pub(super) fn message<M: JsonMessage>(
     context.depth += 1;
     let mut message = M::default();
     for (i, (name, value)) in members.iter().enumerate() {
-        // Skip a key that appears again later, because the last duplicate wins. Searching the remaining keys is cheaper
-        // than building a set. Objects with more than 64 keys are not searched; there, the later value overwrites the
-        // earlier value.
+        // Skip a key that appears again later, because the last duplicate wins. Searching the
+        // remaining keys is cheaper than building a set. Objects with more than 64 keys are not
+        // searched; there, the later value overwrites the earlier value.
         let is_overridden =
             members.len() <= 64 && members[i + 1..].iter().any(|(later, _)| later == name);
         if *value == Json::Null || is_overridden {
@@ -176,8 +177,8 @@ pub(super) fn map<T: ReadValue>(
     Ok(())
 }
 
-/// Converts a JSON string with the name of an enum value to that value's protobuf number. Returns `None` for an unknown
-/// name.
+/// Converts a JSON string with the name of an enum value to that value's protobuf number. Returns
+/// `None` for an unknown name.
 fn enum_number<E: JsonEnum>(value: &Json<'_>) -> Result<Option<i32>, JsonError> {
     match value {
         Json::String(name) => Ok(E::number(name)),

@@ -370,7 +370,8 @@ mod writing {
             to_string(&info),
             r#"{"user":"u","name":"n","failover_timeout":0.0,"checkpoint":false}"#
         );
-        // `Image.type` is a required field, so it is always written. Its default is the first value of its enum, APPC.
+        // `Image.type` is a required field, so it is always written. Its default is the first value
+        // of its enum, APPC.
         assert_eq!(to_string(&v1::Image::default()), r#"{"type":"APPC","cached":true}"#);
         assert_eq!(to_string(&environment::Variable::default()), r#"{"name":"","type":"VALUE"}"#);
     }
@@ -415,8 +416,8 @@ mod writing {
     }
 }
 
-/// A `Vec` with one element has capacity for four. An attacker could exploit that to waste memory, by sending millions
-/// of JSON objects and lists with one element each.
+/// A `Vec` with one element has capacity for four. An attacker could exploit that to waste memory,
+/// by sending millions of JSON objects and lists with one element each.
 #[test]
 fn large_tree_has_no_spare_capacity() {
     use super::tree::{Json, parse};
@@ -443,7 +444,8 @@ fn rejects_message_above_memory_limit() {
         format!(r#"{{"x":[{}0]}}"#, "0,".repeat(limit / size_of::<super::tree::Json<'_>>()));
     let error = from_slice::<crate::v1::scheduler::Call>(ignored.as_bytes()).unwrap_err();
     assert_eq!(error, JsonError::TooLarge { limit });
-    // A string in a numeric field is itself parsed as JSON. A huge array inside such a string must be rejected too.
+    // A string in a numeric field is itself parsed as JSON. A huge array inside such a string must
+    // be rejected too.
     let error = from_slice::<crate::v1::scheduler::Call>(
         format!(
             r#"{{"accept":{{"filters":{{"refuse_seconds":"[{}0]"}}}}}}"#,

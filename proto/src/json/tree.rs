@@ -1,8 +1,8 @@
 //! A JSON tree that borrows from the input where possible.
 //!
-//! serde_json does the parsing and limits the nesting depth. Unlike `serde_json::Value`, the tree preserves the order
-//! and duplicates of keys. The tree also has a memory limit, because it can be far larger than its input: just two
-//! characters (`0,`) create a whole list element.
+//! serde_json does the parsing and limits the nesting depth. Unlike `serde_json::Value`, the tree
+//! preserves the order and duplicates of keys. The tree also has a memory limit, because it can be
+//! far larger than its input: just two characters (`0,`) create a whole list element.
 
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -53,9 +53,9 @@ impl Json<'_> {
     }
 }
 
-/// Once the tree takes more than this many bytes, the parser frees the spare capacity of each list that it completes. A
-/// `Vec` with one element allocates room for four, but the memory budget counts only the elements. Smaller trees keep
-/// the spare capacity, to save the reallocation.
+/// Once the tree takes more than this many bytes, the parser frees the spare capacity of each list
+/// that it completes. A `Vec` with one element allocates room for four, but the memory budget
+/// counts only the elements. Smaller trees keep the spare capacity, to save the reallocation.
 const UNTRIMMED_BYTES_MAX: usize = 1 << 20;
 
 /// Builds the tree of a JSON document during parsing, and fails if the tree takes too much memory.
@@ -66,7 +66,8 @@ struct TreeBuilder<'c> {
 }
 
 impl TreeBuilder<'_> {
-    /// Subtracts `size` bytes from the memory that the JSON tree may still use. Fails if too little is left.
+    /// Subtracts `size` bytes from the memory that the JSON tree may still use. Fails if too little
+    /// is left.
     fn consume_budget<E: serde::de::Error>(self, size: usize) -> Result<(), E> {
         let remaining = self.remaining_bytes.get().checked_sub(size);
         self.remaining_bytes.set(remaining.unwrap_or(0));

@@ -26,7 +26,8 @@ pub struct Fields<'a> {
 }
 
 impl Fields<'_> {
-    /// Writes a field's key and returns the buffer for its value. `name` is a proto identifier and needs no escaping.
+    /// Writes a field's key and returns the buffer for its value. `name` is a proto identifier and
+    /// needs no escaping.
     fn name(&mut self, name: &str) -> &mut Vec<u8> {
         if !self.first {
             self.out.push(b',');
@@ -42,8 +43,8 @@ impl Fields<'_> {
         value.write(self.name(name));
     }
 
-    /// Writes a string, number or bool field. `value` comes from the field's generated getter, which returns the
-    /// default from the `.proto` file if the field is unset.
+    /// Writes a string, number or bool field. `value` comes from the field's generated getter,
+    /// which returns the default from the `.proto` file if the field is unset.
     pub fn text_or_number<T: WriteValue>(&mut self, name: &str, value: T) {
         value.write(self.name(name));
     }
@@ -149,8 +150,8 @@ impl WriteValue for f64 {
         if self.is_finite() {
             scalar(self, out);
         } else if self.is_nan() {
-            // JSON has no NaN, so write it as a string. There is no Mesos format to match, because Mesos aborts in this
-            // case. No valid message contains NaN.
+            // JSON has no NaN, so write it as a string. There is no Mesos format to match, because
+            // Mesos aborts in this case. No valid message contains NaN.
             scalar("NaN", out);
         } else {
             scalar(if *self > 0.0 { "Infinity" } else { "-Infinity" }, out);

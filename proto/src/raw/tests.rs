@@ -21,8 +21,8 @@ fn task(name: &str, unknown: &[u8]) -> Vec<u8> {
 fn extracts_task_bytes_without_copying() {
     let (a, b, c, d) = (task("a", b"new"), task("b", b""), task("c", b"!"), task("d", b"?"));
     let launch = field(2, &[field(1, &a), field(1, &b)].concat());
-    // In this operation, the `launch_group` field is encoded before the `launch` field. `task_infos` must still return
-    // the task of `launch` first.
+    // In this operation, the `launch_group` field is encoded before the `launch` field.
+    // `task_infos` must still return the task of `launch` first.
     let group = field(7, &field(2, &field(1, &d)));
     let both = [group, field(2, &field(1, &c))].concat();
     let accept = field(4, &[field(2, &launch), field(2, &both)].concat());
@@ -32,7 +32,8 @@ fn extracts_task_bytes_without_copying() {
     assert_eq!(found, [a, b, c, d]);
     let call_range = call.as_ptr_range();
     assert!(found.iter().all(|part| call_range.contains(&part.as_ptr())));
-    // Decoding and re-encoding the task with prost loses the unknown field, but the extracted bytes still contain it.
+    // Decoding and re-encoding the task with prost loses the unknown field, but the extracted bytes
+    // still contain it.
     let reencoded = TaskInfo::decode(found[0].clone()).unwrap().encode_to_vec();
     assert!(found[0].windows(3).any(|part| part == b"new"));
     assert!(!reencoded.windows(3).any(|part| part == b"new"));
@@ -69,8 +70,9 @@ fn extracts_call_bytes_from_request() {
     assert!(connect_request(&Bytes::from_static(b"\x12\x05a")).is_err());
 }
 
-/// Regression test: the `call` field may occur many times in a request, and its occurrences are concatenated. Appending
-/// an occurrence used to copy all earlier ones, which would take hours for this request.
+/// Regression test: the `call` field may occur many times in a request, and its occurrences are
+/// concatenated. Appending an occurrence used to copy all earlier ones, which would take hours for
+/// this request.
 #[test]
 fn joins_many_parts_of_call_in_linear_time() {
     let first = vec![7; 32 << 20];

@@ -1,7 +1,8 @@
 //! Merges the occurrences of a singular field in an encoded message.
 //!
-//! Protobuf allows a singular field to occur several times, but some decoders, such as that of mesos-go, check the
-//! required fields of each occurrence separately. Decoding and encoding the message would lose its unknown fields.
+//! Protobuf allows a singular field to occur several times, but some decoders, such as that of
+//! mesos-go, check the required fields of each occurrence separately. Decoding and encoding the
+//! message would lose its unknown fields.
 
 use std::collections::BTreeMap;
 
@@ -15,8 +16,8 @@ use crate::wire::{Fields, Wire};
 const KEY: u32 = 1;
 const VALUE: u32 = 2;
 
-/// Returns an equivalent encoding of a `T` in which no singular field occurs twice, at any depth. Unknown fields and
-/// the order of fields are preserved. Malformed bytes are returned unchanged.
+/// Returns an equivalent encoding of a `T` in which no singular field occurs twice, at any depth.
+/// Unknown fields and the order of fields are preserved. Malformed bytes are returned unchanged.
 pub fn merge_duplicate_fields<T: Required>(bytes: &[u8]) -> Vec<u8> {
     merge(bytes, Layout::Message(T::SHAPE), 0).unwrap_or_else(|| bytes.to_vec())
 }
@@ -51,8 +52,8 @@ impl Layout {
     }
 }
 
-/// Writes each singular field at the place of its last occurrence. As in decoding, the last scalar wins, and the
-/// occurrences of a message are concatenated.
+/// Writes each singular field at the place of its last occurrence. As in decoding, the last scalar
+/// wins, and the occurrences of a message are concatenated.
 fn merge(bytes: &[u8], layout: Layout, depth: usize) -> Option<Vec<u8>> {
     if depth == MAX_DEPTH {
         return None;

@@ -1,18 +1,19 @@
 //! Counts the bytes that JSON escaping adds to the strings of a message.
 //!
-//! JSON takes six bytes for most control characters. If memory budgets counted only the strings themselves, a response
-//! such as `/state` could be six times as large as the budgets that limit its contents.
+//! JSON takes six bytes for most control characters. If memory budgets counted only the strings
+//! themselves, a response such as `/state` could be six times as large as the budgets that limit
+//! its contents.
 
 use super::{Inner, Required, Shape};
 use crate::MAX_DEPTH;
 use crate::wire::{Fields, Wire};
 
-/// Strings are processed in chunks of this many bytes. Escaping adds at most 5 bytes per input byte, so the sum for one
-/// chunk fits in a `u8`.
+/// Strings are processed in chunks of this many bytes. Escaping adds at most 5 bytes per input
+/// byte, so the sum for one chunk fits in a `u8`.
 const CHUNK_BYTES: usize = 32;
 
-/// Returns the number of bytes that JSON escaping adds to the strings of an encoded message. Fields of type `bytes`
-/// add nothing. Does not validate the message.
+/// Returns the number of bytes that JSON escaping adds to the strings of an encoded message. Fields
+/// of type `bytes` add nothing. Does not validate the message.
 pub fn json_escape_bytes<T: Required>(bytes: &[u8]) -> usize {
     message_escape_bytes(bytes, T::SHAPE, 0)
 }
@@ -45,7 +46,8 @@ fn entry_escape_bytes(entry: &[u8], value_escape_bytes: impl Fn(&[u8]) -> usize)
     length_delimited(entry).map(field_escape_bytes).sum()
 }
 
-/// Returns the number and the contents of each length-delimited field, up to the first malformed field.
+/// Returns the number and the contents of each length-delimited field, up to the first malformed
+/// field.
 fn length_delimited(bytes: &[u8]) -> impl Iterator<Item = (u32, &[u8])> {
     Fields(bytes).filter_map(|field| match field {
         Ok((number, Wire::Bytes(value))) => Some((number, value)),
@@ -60,7 +62,8 @@ fn string_escape_bytes(text: &[u8]) -> usize {
         for &byte in chunk {
             let is_control = byte < 0x20;
             let is_escaped = is_control | (byte == b'"') | (byte == b'\\');
-            // Only \b, \t, \n, \f and \r have a short form. Other control characters look like \u0001.
+            // Only \b, \t, \n, \f and \r have a short form. Other control characters look like
+            // \u0001.
             let is_long = is_control & ((byte < 0x08) | (byte == 0x0b) | (byte > 0x0d));
             sum = sum.wrapping_add(u8::from(is_escaped) | (u8::from(is_long) << 2));
         }

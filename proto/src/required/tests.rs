@@ -138,8 +138,8 @@ fn an_entry_of_a_map_may_leave_out_a_default_value() {
 
 #[test]
 fn merges_split_message_before_checking() {
-    // The field `kill` occurs twice: first empty, then with `task_id { value: "t" }`. Protobuf merges both occurrences,
-    // so the required `task_id` is present.
+    // The field `kill` occurs twice: first empty, then with `task_id { value: "t" }`. Protobuf
+    // merges both occurrences, so the required `task_id` is present.
     assert!(decode_checked::<Call>(&unhex("3200 3205 0a03 0a0174")).is_ok());
     assert_missing::<Call>(&unhex("3200 3200"), &["kill.task_id"]);
 }
@@ -162,7 +162,8 @@ fn nesting_is_bounded() {
 
 #[test]
 fn last_value_of_required_enum_wins() {
-    // Two encodings of a `Resource` named "p": `known` has type SCALAR, and `unknown` has the undefined type 99.
+    // Two encodings of a `Resource` named "p": `known` has type SCALAR, and `unknown` has the
+    // undefined type 99.
     let (known, unknown) = ("0a0170 1000", "0a0170 1063");
     assert!(decode_checked::<crate::v1::Resource>(&unhex(&format!("{unknown} {known}"))).is_ok());
     assert_missing::<crate::v1::Resource>(&unhex(&format!("{known} {unknown}")), &["type"]);
@@ -229,8 +230,9 @@ fn measures_every_part_of_map_value() {
 
 #[test]
 fn counts_copies_of_split_messages() {
-    // At each nesting level, the field `parent` (2) occurs twice. Merging the two occurrences copies their contents, so
-    // the 8 MiB innermost value is copied 40 times. These copies must count towards the memory limit.
+    // At each nesting level, the field `parent` (2) occurs twice. Merging the two occurrences
+    // copies their contents, so the 8 MiB innermost value is copied 40 times. These copies must
+    // count towards the memory limit.
     let mut id = field(1, &vec![b'c'; 8 << 20]);
     for _ in 0..40 {
         id = [field(1, b"c"), field(2, &id), field(2, b"")].concat();
@@ -239,8 +241,8 @@ fn counts_copies_of_split_messages() {
     assert_eq!(super::decoded_size::<ContainerId>(&id), Err(DecodeError::TooLarge { limit }));
 }
 
-/// Regression test: for a message above `MAX_DECODED_BYTES`, `memory_of` used to return the much smaller encoded
-/// length, so memory limits did not reject the message.
+/// Regression test: for a message above `MAX_DECODED_BYTES`, `memory_of` used to return the much
+/// smaller encoded length, so memory limits did not reject the message.
 #[test]
 fn memory_of_message_above_limit_exceeds_limit() {
     let count = super::MAX_DECODED_BYTES / size_of::<crate::v1::TaskInfo>() + 1;

@@ -56,7 +56,8 @@ impl Admin {
     }
 }
 
-/// Stale routes count as healthy, because an outage of the masters must not take all routers out of a load balancer.
+/// Stale routes count as healthy, because an outage of the masters must not take all routers out of
+/// a load balancer.
 async fn health(State(node): State<Arc<Node>>) -> Response {
     let is_serving = node.listeners.lock().is_accepting();
     let status = if is_serving { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };

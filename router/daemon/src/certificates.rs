@@ -28,8 +28,8 @@ impl Certificates {
         Arc::clone(&self.served.lock())
     }
 
-    /// Makes `router` present the certificates of `next`. Returns false if a host keeps its old certificate, because
-    /// the new certificate is invalid.
+    /// Makes `router` present the certificates of `next`. Returns false if a host keeps its old
+    /// certificate, because the new certificate is invalid.
     pub(crate) fn install(&self, router: &Router, mut next: CertificateSet) -> bool {
         let mut status = self.status.lock();
         let served = self.served();

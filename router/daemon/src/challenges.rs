@@ -1,7 +1,7 @@
 //! Answers to ACME's HTTP-01 challenges.
 //!
-//! The leader sends each challenge to all routers. The certificate authority's request can overtake that message, so a
-//! router also asks the leader for unknown tokens.
+//! The leader sends each challenge to all routers. The certificate authority's request can overtake
+//! that message, so a router also asks the leader for unknown tokens.
 
 use std::num::NonZeroU64;
 use std::sync::Arc;
@@ -19,7 +19,8 @@ use tokio::time::timeout;
 use crate::certificates::Certificates;
 use crate::leader::{Leader, read_text};
 
-/// Rate of lookups. Any client on the internet can cause them, and each lookup costs the leader a TLS handshake.
+/// Rate of lookups. Any client on the internet can cause them, and each lookup costs the leader a
+/// TLS handshake.
 const LOOKUP_RATE: Rate = Rate { per_second: NonZeroU64::new(5).expect("5 is not 0"), burst: 20 };
 
 /// Time for a lookup; well below the 10 s for which Let's Encrypt waits.
@@ -46,7 +47,8 @@ pub(crate) fn hook(
 struct Lookups(Mutex<TokenBucket>);
 
 impl Lookups {
-    /// Returns the path at which the leader answers, if the router may ask now. The router has validated `token`.
+    /// Returns the path at which the leader answers, if the router may ask now. The router has
+    /// validated `token`.
     fn admit(&self, now: Duration, host: &str, token: &str) -> Option<String> {
         let is_name =
             host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte));

@@ -26,7 +26,8 @@ use crate::{Locator, RouterError, Sockets, challenges, follower, metrics};
 /// Time for which a start or a stop waits for each step that it can do without.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Interval of the attempts to bind a port that is in use. The kernel does not signal when the port is free.
+/// Interval of the attempts to bind a port that is in use. The kernel does not signal when the port
+/// is free.
 const BIND_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The parts of a [`Daemon`].
@@ -113,8 +114,8 @@ impl Daemon {
         Arc::clone(&self.node)
     }
 
-    /// Serves until `shutdown` resolves, and then finishes the open requests. Calls `closed` as soon as another process
-    /// can take over the ports and the stored routes.
+    /// Serves until `shutdown` resolves, and then finishes the open requests. Calls `closed` as
+    /// soon as another process can take over the ports and the stored routes.
     ///
     /// # Errors
     /// A listening socket is unusable. Outages of masters and schedulers are no errors.
@@ -139,7 +140,8 @@ impl Daemon {
             }
             Ok(())
         };
-        // A draining router still follows the leader, which then does not stop the backends of its requests.
+        // A draining router still follows the leader, which then does not stop the backends of its
+        // requests.
         let following = Box::pin(follower::follow(&self.node, &self.locator, &self.identity));
         tokio::select! {
             outcome = life => outcome?,

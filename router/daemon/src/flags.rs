@@ -41,11 +41,13 @@ pub struct Flags {
     #[arg(long, value_name = "PORT", default_value_t = 443)]
     pub https_port: u16,
 
-    /// Name or address at which clients reach this router, for `mezzo routes` [default: the machine's host name]
+    /// Name or address at which clients reach this router, for `mezzo routes` [default: the
+    /// machine's host name]
     #[arg(long, value_name = "HOST")]
     pub name: Option<String>,
 
-    /// Addresses or networks of load balancers. Their X-Forwarded headers are kept, and they may use all connections.
+    /// Addresses or networks of load balancers. Their X-Forwarded headers are kept, and they may
+    /// use all connections.
     #[arg(long, value_name = "CIDR,…", value_delimiter = ',', value_parser = parse_network)]
     pub trusted_proxies: Vec<IpNet>,
 
@@ -59,8 +61,8 @@ pub struct Flags {
     #[arg(help_heading = "Availability")]
     pub drain_timeout: Duration,
 
-    /// Time without contact to the app scheduler after which the router probes all instances. Use 3/5 of the
-    /// scheduler's --lease-timeout.
+    /// Time without contact to the app scheduler after which the router probes all instances. Use
+    /// 3/5 of the scheduler's --lease-timeout.
     #[arg(long, value_name = "TIME", default_value = "3secs", value_parser = parse_positive_duration)]
     #[arg(help_heading = "Availability")]
     pub stale_after: Duration,
@@ -83,7 +85,8 @@ pub struct Flags {
     #[arg(help_heading = "Limits")]
     pub handshake_timeout: Duration,
 
-    /// Time for a client to send the headers of its next request. Must exceed a load balancer's keep-alive timeout.
+    /// Time for a client to send the headers of its next request. Must exceed a load balancer's
+    /// keep-alive timeout.
     #[arg(long, value_name = "TIME", default_value = "60secs", value_parser = parse_positive_duration)]
     #[arg(help_heading = "Limits")]
     pub header_timeout: Duration,
@@ -110,7 +113,8 @@ pub struct Flags {
     #[arg(long, value_name = "PORT", default_value_t = DEFAULT_ADMIN_PORT, help_heading = "Monitoring")]
     pub admin_port: u16,
 
-    /// Host names that the admin port accepts, besides IP addresses, --name and the machine's names.
+    /// Host names that the admin port accepts, besides IP addresses, --name and the machine's
+    /// names.
     #[arg(long, value_name = "NAME,…", value_delimiter = ',', help_heading = "Monitoring")]
     pub allowed_hosts: Vec<String>,
 

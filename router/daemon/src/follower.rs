@@ -14,7 +14,8 @@ use crate::leader::{FollowError, Leader};
 use crate::node::Node;
 use crate::{Locator, reports};
 
-/// Bounds of the pause between connection attempts. A new leader waits only a few seconds for the routers.
+/// Bounds of the pause between connection attempts. A new leader waits only a few seconds for the
+/// routers.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 

@@ -21,7 +21,8 @@ use tokio_util::io::StreamReader;
 /// Time for the TCP and TLS handshakes together.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Time without data after which a connection counts as lost. The router notices a new leader much earlier.
+/// Time without data after which a connection counts as lost. The router notices a new leader much
+/// earlier.
 const SILENCE_MAX: Duration = KEEP_ALIVE.saturating_mul(3);
 
 /// Maximum size of an event; enough for an app with 100,000 instances.
@@ -79,7 +80,8 @@ impl Leader {
             let stream = dial(address).await?;
             match peer {
                 Some(peer) => identity.http1_for_forwarding(server, &peer.address, stream).await,
-                // Any framework can announce an address, so the certificate must name the scheduler.
+                // Any framework can announce an address, so the certificate must name the
+                // scheduler.
                 None => {
                     identity
                         .http1(server, &format!("{certificate_name}:{default_port}"), stream)

@@ -1,7 +1,7 @@
 //! The router as a daemon: `mezzo router`, and the router inside `mezzo dev` and `mezzo marathon`.
 //!
-//! `mezzo-router` forwards the traffic. This crate gives it sockets, routes and certificates. No request depends on
-//! a master or a scheduler, except the request for an unknown ACME challenge.
+//! `mezzo-router` forwards the traffic. This crate gives it sockets, routes and certificates. No
+//! request depends on a master or a scheduler, except the request for an unknown ACME challenge.
 //!
 //! | Module | Contents |
 //! |---|---|

@@ -44,7 +44,8 @@ impl Listeners {
         !self.web.is_empty()
     }
 
-    /// Listens on exactly these ports for TCP routes. Tries a port again that could not be bound before.
+    /// Listens on exactly these ports for TCP routes. Tries a port again that could not be bound
+    /// before.
     pub(crate) fn set_tcp_ports(&mut self, ports: &BTreeSet<u16>) {
         let Some(sockets) = &mut self.sockets else { return };
         for (port, outcome) in self.tcp.extract_if(.., |port, _| !ports.contains(port)) {

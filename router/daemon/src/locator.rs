@@ -14,10 +14,12 @@ use tokio::time::{sleep, timeout};
 use crate::leader::{FollowError, Leader};
 use crate::node::Node;
 
-/// Time for a search. The next search begins with new connections, and so avoids a master that has frozen.
+/// Time for a search. The next search begins with new connections, and so avoids a master that has
+/// frozen.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Interval of the searches while the leader is silent. A frozen leader or a dead machine closes no connection.
+/// Interval of the searches while the leader is silent. A frozen leader or a dead machine closes no
+/// connection.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The source of the leader's address.
@@ -29,7 +31,8 @@ pub enum Locator {
         leaders: watch::Receiver<Option<Arc<SchedulerLeader>>>,
         /// The address that this process announces when it leads.
         announced: String,
-        /// The address on which this process listens. A machine behind NAT may not reach its announced address.
+        /// The address on which this process listens. A machine behind NAT may not reach its
+        /// announced address.
         local: SocketAddr,
     },
 }
@@ -60,7 +63,8 @@ impl Locator {
             let _ = leaders.clone().wait_for(is_other).await;
             return;
         }
-        // A former leader forwards the routes, but no certificates. One search must therefore follow the first routes.
+        // A former leader forwards the routes, but no certificates. One search must therefore
+        // follow the first routes.
         let mut is_verified = false;
         loop {
             sleep(SEARCH_INTERVAL).await;

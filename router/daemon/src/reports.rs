@@ -1,5 +1,5 @@
-//! Reports to the leader, which waits for them before it finishes a deployment or stops an instance. Their traffic
-//! wakes and scales apps.
+//! Reports to the leader, which waits for them before it finishes a deployment or stops an
+//! instance. Their traffic wakes and scales apps.
 
 use std::convert::Infallible;
 
@@ -71,8 +71,8 @@ fn route_key(key: &TableKey) -> RouteKey {
     }
 }
 
-/// Reports after each checkpoint, when an app may need waking, and at least every [`REPORT_INTERVAL`]. A held request
-/// appears in every report, so a new leader learns of it too.
+/// Reports after each checkpoint, when an app may need waking, and at least every
+/// [`REPORT_INTERVAL`]. A held request appears in every report, so a new leader learns of it too.
 pub(crate) async fn keep_sending(node: &Node, leader: &Leader) -> Infallible {
     let mut connection = None;
     loop {

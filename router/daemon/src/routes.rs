@@ -64,7 +64,8 @@ impl Routes {
         routes
     }
 
-    /// Starts a new stream. The apps that it does not name before [`Update::Synced`] were deleted in the meantime.
+    /// Starts a new stream. The apps that it does not name before [`Update::Synced`] were deleted
+    /// in the meantime.
     pub(crate) fn begin_snapshot(&mut self) {
         self.snapshot = Some(Snapshot::default());
     }

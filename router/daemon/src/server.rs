@@ -24,8 +24,8 @@ pub struct Server {
 }
 
 impl Server {
-    /// Reads the files of `flags`, and binds the ports for which the service manager has passed no `inherited` socket.
-    /// Needs a Tokio runtime.
+    /// Reads the files of `flags`, and binds the ports for which the service manager has passed no
+    /// `inherited` socket. Needs a Tokio runtime.
     ///
     /// # Errors
     /// A file is invalid, or a port cannot be bound. Damaged stored routes are no error.
@@ -116,7 +116,8 @@ impl Server {
     }
 }
 
-/// Each client needs two descriptors. A third of all descriptors is left to listeners, probes and idle connections.
+/// Each client needs two descriptors. A third of all descriptors is left to listeners, probes and
+/// idle connections.
 fn fit_to_open_files(limits: Limits) -> Limits {
     let open_files = raise_open_files();
     let connections = limits.connections.min((open_files / 3).try_into().unwrap_or(usize::MAX));

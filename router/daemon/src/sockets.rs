@@ -1,7 +1,7 @@
 //! Listening sockets that outlive the process.
 //!
-//! The service manager keeps a copy of each socket, and passes it to the next process. While no process accepts, the
-//! kernel queues new connections instead of refusing them.
+//! The service manager keeps a copy of each socket, and passes it to the next process. While no
+//! process accepts, the kernel queues new connections instead of refusing them.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,11 +16,13 @@ use socket2::{Domain, Socket, Type};
 /// Number of connections that can wait for a restart. The kernel lowers it to `net.core.somaxconn`.
 const BACKLOG: i32 = 65_535;
 
-/// Time for the service manager to close a released socket, which it does not confirm, and the interval of the checks.
+/// Time for the service manager to close a released socket, which it does not confirm, and the
+/// interval of the checks.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 const RELEASE_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The source of listening sockets. The default has no service manager, so its sockets end with the process.
+/// The source of listening sockets. The default has no service manager, so its sockets end with the
+/// process.
 #[derive(Debug, Default)]
 pub struct Sockets {
     /// The sockets of the previous process that are not in use yet.
@@ -38,7 +40,8 @@ impl Sockets {
         Self { inherited, is_restart, manager, ..Self::default() }
     }
 
-    /// Like the default, but binds each of these ports on its own address, instead of the router's address.
+    /// Like the default, but binds each of these ports on its own address, instead of the router's
+    /// address.
     pub fn with_moved_ports(moved_ports: BTreeMap<u16, IpAddr>) -> Self {
         Self { moved_ports, ..Self::default() }
     }
@@ -61,7 +64,8 @@ impl Sockets {
         Ok(socket)
     }
 
-    /// Like [`listen`](Self::listen), but blocks while a socket that was just released may still occupy the port.
+    /// Like [`listen`](Self::listen), but blocks while a socket that was just released may still
+    /// occupy the port.
     pub(crate) fn listen_at_start(&mut self, address: SocketAddr) -> io::Result<TcpListener> {
         let started = Instant::now();
         loop {

@@ -1,4 +1,5 @@
-//! The private file with the last routes and certificates. It is a cache: no fault of the file stops the router.
+//! The private file with the last routes and certificates. It is a cache: no fault of the file
+//! stops the router.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -104,7 +105,8 @@ fn write(path: &Path, content: &Stored) -> io::Result<()> {
     draft.commit(path)
 }
 
-/// Deletes the routes and certificates that a stopped router has stored in `work_dir`, if there are any.
+/// Deletes the routes and certificates that a stopped router has stored in `work_dir`, if there are
+/// any.
 ///
 /// # Errors
 /// A file cannot be deleted.

@@ -22,7 +22,8 @@ fn mortal_backend() -> TcpListener {
     closed_port().listen(0).unwrap()
 }
 
-/// Fills the accept queue, so that the kernel ignores further connects, like a machine without power.
+/// Fills the accept queue, so that the kernel ignores further connects, like a machine without
+/// power.
 async fn power_off(backend: &TcpListener) {
     // The connect hangs if a probe has filled the queue already.
     let _ = tokio::time::timeout(SHORT, TcpStream::connect(name(backend))).await;

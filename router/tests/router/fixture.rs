@@ -109,7 +109,8 @@ pub fn name(backend: &TcpListener) -> String {
     backend.local_addr().unwrap().to_string()
 }
 
-/// Sends `response` after the head of the next request, and skips probes. Returns the connection and the head.
+/// Sends `response` after the head of the next request, and skips probes. Returns the connection
+/// and the head.
 pub async fn answer(backend: &TcpListener, response: &str) -> (Wire, String) {
     loop {
         let mut server = Wire::accept(backend).await;

@@ -212,7 +212,8 @@ async fn one_address_cannot_take_all_connections() {
     assert_eq!(other.status().await, 404);
 }
 
-/// Answers requests, and reports them on `served` if the channel has room. Dropping the future is like `kill -9`.
+/// Answers requests, and reports them on `served` if the channel has room. Dropping the future is
+/// like `kill -9`.
 async fn serve(backend: TcpListener, served: mpsc::Sender<()>) {
     let mut connections = JoinSet::new();
     loop {

@@ -74,7 +74,8 @@ pub(crate) struct Listener {
     interface: &'static str,
     object: Global<JObject<'static>>,
     driver: Global<JObject<'static>>,
-    /// The loader of the Mesos jar. By itself, a native thread finds only the classes on the system's class path.
+    /// The loader of the Mesos jar. By itself, a native thread finds only the classes on the
+    /// system's class path.
     loader: Global<JObject<'static>>,
     /// The message classes that were used so far, each with the signature of its `parseFrom`.
     classes: HashMap<&'static str, (Global<JClass<'static>>, RuntimeMethodSignature)>,

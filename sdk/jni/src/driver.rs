@@ -22,11 +22,13 @@ pub(crate) static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
     builder.build().expect("the process should be able to start a thread")
 });
 
-/// The private `long` field of both Java drivers that is reserved for the native library. It holds a [`Handle`].
+/// The private `long` field of both Java drivers that is reserved for the native library. It holds
+/// a [`Handle`].
 const HANDLE_FIELD: &JNIStr = jni_str!("__driver");
 type Handle = Arc<dyn Any + Send + Sync>;
 
-/// Stack size of a driver's thread. Callbacks get this much from libmesos, whose threads have glibc's default size.
+/// Stack size of a driver's thread. Callbacks get this much from libmesos, whose threads have
+/// glibc's default size.
 const STACK_BYTES: usize = 8 << 20;
 
 /// `Protos.Status`.
@@ -74,7 +76,8 @@ impl<S: Default + Send + Sync + 'static> Driver<S> {
     }
 
     fn of(env: &mut Env, this: &JObject) -> Result<Arc<Self>> {
-        // SAFETY: As in `initialize`. The object is reachable, so it cannot be finalized before the clone is made.
+        // SAFETY: As in `initialize`. The object is reachable, so it cannot be finalized before the
+        // clone is made.
         let handle = unsafe { env.get_rust_field::<_, _, Handle>(this, HANDLE_FIELD) }?.clone();
         Ok(handle.downcast().expect("a Java class should always have the same kind of driver"))
     }
@@ -111,7 +114,8 @@ impl<S: Default + Send + Sync + 'static> Driver<S> {
         })
     }
 
-    /// Starts the thread that awaits `subscribe` and then makes the callbacks. A driver starts only once.
+    /// Starts the thread that awaits `subscribe` and then makes the callbacks. A driver starts only
+    /// once.
     pub(crate) fn start<C: Callbacks>(
         self: Arc<Self>,
         vm: JavaVM,
@@ -131,7 +135,8 @@ impl<S: Default + Send + Sync + 'static> Driver<S> {
         Ok(Status::Running)
     }
 
-    /// Ends the callbacks and closes the connection. Returns `Aborted` if the driver was aborted before, as Mesos does.
+    /// Ends the callbacks and closes the connection. Returns `Aborted` if the driver was aborted
+    /// before, as Mesos does.
     pub(crate) fn stop(&self) -> Status {
         self.transition(Status::Running, Status::Stopped);
         match self.transition(Status::Aborted, Status::Stopped) {
@@ -140,7 +145,8 @@ impl<S: Default + Send + Sync + 'static> Driver<S> {
         }
     }
 
-    /// Ends the callbacks. The connection stays open, so that `stop` can still tear the framework down.
+    /// Ends the callbacks. The connection stays open, so that `stop` can still tear the framework
+    /// down.
     pub(crate) fn abort(&self) -> Status {
         self.transition(Status::Running, Status::Aborted);
         self.status()
@@ -210,7 +216,8 @@ impl<S: Default + Send + Sync + 'static> Driver<S> {
         callbacks: &mut impl Callbacks,
     ) -> Result<()> {
         while let Some(first) = self.while_running(callbacks.next()) {
-            // The JVM does not exit while a thread is attached, so detach whenever no event is waiting.
+            // The JVM does not exit while a thread is attached, so detach whenever no event is
+            // waiting.
             vm.attach_current_thread_for_scope(|env| -> Result<()> {
                 let mut next = Some(first);
                 while let Some(callback) = next {

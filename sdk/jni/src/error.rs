@@ -35,7 +35,8 @@ pub(crate) enum Error {
     Log(#[from] LogError),
 }
 
-/// Writes a problem to stderr. The Java API has no way to report problems that do not abort the driver.
+/// Writes a problem to stderr. The Java API has no way to report problems that do not abort the
+/// driver.
 pub(crate) fn warn(problem: impl Display) {
     _ = writeln!(std::io::stderr(), "mezzo-jni: {problem}");
 }

@@ -114,7 +114,8 @@ impl Subscription {
             ExecutorEvent::Disconnected { .. } => Callback::new("disconnected"),
             ExecutorEvent::Shutdown => {
                 self.is_shutting_down = true;
-                // Many executors ignore `shutdown`, because Mesos' driver kills them. The agent may be gone.
+                // Many executors ignore `shutdown`, because Mesos' driver kills them. The agent may
+                // be gone.
                 let grace_period = tokio::time::sleep(self.shutdown_grace);
                 RUNTIME.spawn(async {
                     grace_period.await;

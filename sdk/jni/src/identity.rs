@@ -6,7 +6,8 @@ use mezzo_sdk::{Identity, IdentityFlags};
 
 use crate::error::Result;
 
-/// The Java API has no settings for TLS or tokens, so they come from the same variables as for the command line.
+/// The Java API has no settings for TLS or tokens, so they come from the same variables as for the
+/// command line.
 pub(crate) fn from_environment() -> Result<Identity> {
     let path = |name| std::env::var_os(name).map(PathBuf::from);
     Ok(Identity::read(&IdentityFlags {

@@ -68,7 +68,8 @@ pub(crate) fn collection<T>(
     (0..array.len(env)?).map(read_element).collect()
 }
 
-/// Returns whether the `long` field of `object` holds a Rust value. The field is 0 if the constructor has failed.
+/// Returns whether the `long` field of `object` holds a Rust value. The field is 0 if the
+/// constructor has failed.
 pub(crate) fn has_handle(env: &mut Env, object: &JObject, field: &JNIStr) -> Result<bool> {
     Ok(env.get_field(object, field, jni_sig!("J"))?.j()? != 0)
 }

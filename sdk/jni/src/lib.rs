@@ -1,15 +1,18 @@
-//! The native methods of Mesos' Java classes `MesosSchedulerDriver`, `MesosExecutorDriver` and `Log`, on the Rust SDK.
+//! The native methods of Mesos' Java classes `MesosSchedulerDriver`, `MesosExecutorDriver` and
+//! `Log`, on the Rust SDK.
 //!
 //! ```text
 //!   any Java thread ── native method ──▶ Calls  ──▶ one Tokio thread ◀──▶ master or agent
 //!   Java callback ◀── driver's thread ◀── Events ◀──┘
 //! ```
 //!
-//! Each running driver has a thread that makes its callbacks one at a time. A slow callback therefore does not delay the
-//! connection, and a callback may call its driver. Messages cross as protobuf bytes, so the library does not depend on
-//! the jar's version or on the shading of its protobuf classes.
+//! Each running driver has a thread that makes its callbacks one at a time. A slow callback
+//! therefore does not delay the connection, and a callback may call its driver. Messages cross as
+//! protobuf bytes, so the library does not depend on the jar's version or on the shading of its
+//! protobuf classes.
 //!
-//! An error or a panic in a native method becomes a Java exception. On the driver's thread it aborts the driver.
+//! An error or a panic in a native method becomes a Java exception. On the driver's thread it
+//! aborts the driver.
 
 mod callback;
 mod driver;

@@ -41,7 +41,8 @@ const STORE_FIELD: &JNIStr = jni_str!("__log");
 /// Time for a constructor to reach the leading master. It covers an election.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Opens a log whose replicas are listed. Each copy may list other replicas, so the list cannot name the log.
+/// Opens a log whose replicas are listed. Each copy may list other replicas, so the list cannot
+/// name the log.
 #[jni_mangle("org.apache.mesos.Log", "initialize", "(ILjava/lang/String;Ljava/util/Set;)V")]
 pub fn open_with_replicas(
     env: EnvUnowned,
@@ -147,6 +148,7 @@ async fn connect(path: &Path, name: Option<String>) -> Result<Store> {
 }
 
 fn store_of(env: &mut Env, log: &JObject) -> Result<Store> {
-    // SAFETY: As in `open`. The object is reachable, so it cannot be finalized before the clone is made.
+    // SAFETY: As in `open`. The object is reachable, so it cannot be finalized before the clone is
+    // made.
     Ok(unsafe { env.get_rust_field::<_, _, Store>(log, STORE_FIELD) }?.clone())
 }

@@ -1,4 +1,5 @@
-//! The native methods of `MesosSchedulerDriver`. Overloaded methods are exported with their signatures.
+//! The native methods of `MesosSchedulerDriver`. Overloaded methods are exported with their
+//! signatures.
 
 mod sender;
 mod settings;

@@ -13,8 +13,8 @@ use mezzo_access::AuthChannel;
 
 pub(crate) struct Api;
 
-/// Identifies a status update whose UPDATE call awaits a response. If the agent refuses the call, the SDK uses the uuid
-/// to remove the update from the list of updates to resend.
+/// Identifies a status update whose UPDATE call awaits a response. If the agent refuses the call,
+/// the SDK uses the uuid to remove the update from the list of updates to resend.
 #[derive(Debug)]
 pub(crate) struct UpdateContext {
     pub(crate) uuid: prost::bytes::Bytes,

@@ -29,7 +29,8 @@ pub(crate) struct Subscribed {
     event: ExecutorEvent,
 }
 
-/// Subscribes. The SUBSCRIBE call includes the unacknowledged tasks and status updates from `ledger`.
+/// Subscribes. The SUBSCRIBE call includes the unacknowledged tasks and status updates from
+/// `ledger`.
 pub(crate) async fn subscribe(
     finder: &mut Finder,
     ids: &ExecutorIds,
@@ -65,8 +66,8 @@ pub(crate) struct Connection {
     pub(crate) ids: ExecutorIds,
     pub(crate) ledger: Ledger,
     pub(crate) backoff: Backoff,
-    /// Maximum time to try to reconnect after the connection to the agent is lost. With `None`, the executor shuts down
-    /// without trying.
+    /// Maximum time to try to reconnect after the connection to the agent is lost. With `None`, the
+    /// executor shuts down without trying.
     pub(crate) recovery_timeout: Option<Duration>,
     pub(crate) queues: Queues<Api, ExecutorEvent>,
 }
@@ -165,8 +166,8 @@ impl Connection {
         }
     }
 
-    /// Updates the list of unacknowledged tasks and status updates for a launch or an acknowledgement, then queues the
-    /// event for the application.
+    /// Updates the list of unacknowledged tasks and status updates for a launch or an
+    /// acknowledgement, then queues the event for the application.
     fn forward(&self, event: ExecutorEvent) -> Option<SessionEnd> {
         let permit = match self.queues.events.try_reserve() {
             Ok(permit) => permit,

@@ -21,7 +21,8 @@ pub struct Environment {
     pub executor_id: v1::ExecutorId,
     /// True if the executor survives agent restarts; see `FrameworkInfo.checkpoint`.
     pub checkpoint: bool,
-    /// Maximum time that the executor tries to reconnect after it loses the connection to the agent.
+    /// Maximum time that the executor tries to reconnect after it loses the connection to the
+    /// agent.
     pub recovery_timeout: Duration,
     /// Maximum delay between reconnection attempts.
     pub subscription_backoff_max: Duration,

@@ -48,8 +48,8 @@ pub enum ExecutorEvent {
     },
 }
 
-/// A decoded event from the agent. The application receives only the contents of the `Event` variant; the SDK handles
-/// the other variants itself.
+/// A decoded event from the agent. The application receives only the contents of the `Event`
+/// variant; the SDK handles the other variants itself.
 #[expect(clippy::large_enum_variant, reason = "only one short-lived value exists at a time")]
 pub(crate) enum DecodedEvent {
     Event(ExecutorEvent),

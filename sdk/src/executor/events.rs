@@ -20,8 +20,8 @@ impl ExecutorEvents {
     /// Returns the next event. Cancel-safe.
     ///
     /// # Errors
-    /// Returns [`SubscriptionEnd`] if the subscription has ended permanently; the executor should then exit.
-    /// Every later call returns the same error.
+    /// Returns [`SubscriptionEnd`] if the subscription has ended permanently; the executor should
+    /// then exit. Every later call returns the same error.
     pub async fn next(&mut self) -> Result<ExecutorEvent, SubscriptionEnd> {
         if let Some(ended) = &self.ended {
             return Err(ended.clone());

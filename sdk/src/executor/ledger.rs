@@ -9,12 +9,12 @@ use prost::bytes::Bytes;
 use crate::v1;
 use crate::v1::executor::call;
 
-/// Maximum number of unacknowledged updates. It is far above any normal backlog, because an agent acknowledges an update
-/// as soon as the update is on disk.
+/// Maximum number of unacknowledged updates. It is far above any normal backlog, because an agent
+/// acknowledges an update as soon as the update is on disk.
 const MAX_UPDATES: usize = 65_536;
 
-/// The unacknowledged tasks and updates. Shared by `ExecutorCalls`, which adds updates, and the connection task, which
-/// removes them.
+/// The unacknowledged tasks and updates. Shared by `ExecutorCalls`, which adds updates, and the
+/// connection task, which removes them.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Ledger(Arc<Mutex<Entries>>);
 
@@ -29,7 +29,8 @@ struct Entries {
 #[derive(Debug)]
 struct Entry {
     status: v1::TaskStatus,
-    /// True if the latest SUBSCRIBE call included this update, or if the update was resent right after that call.
+    /// True if the latest SUBSCRIBE call included this update, or if the update was resent right
+    /// after that call.
     sent: bool,
 }
 
@@ -41,7 +42,8 @@ impl Ledger {
             .extend(tasks.into_iter().map(|task| (task.task_id.value.clone(), task)));
     }
 
-    /// Records a status update until the agent acknowledges it. Returns false if too many updates are unacknowledged.
+    /// Records a status update until the agent acknowledges it. Returns false if too many updates
+    /// are unacknowledged.
     pub(crate) fn record_update(&self, status: v1::TaskStatus) -> bool {
         let mut entries = self.0.lock();
         let has_capacity = entries.updates.len() < MAX_UPDATES;
@@ -51,8 +53,8 @@ impl Ledger {
         has_capacity
     }
 
-    /// Removes an update that the agent has acknowledged. Also removes its task, because a task counts as acknowledged
-    /// once any of its updates is.
+    /// Removes an update that the agent has acknowledged. Also removes its task, because a task
+    /// counts as acknowledged once any of its updates is.
     pub(crate) fn acknowledged(&self, task: &v1::TaskId, uuid: &Bytes) {
         let mut entries = self.0.lock();
         entries.tasks.remove(&task.value);
@@ -81,8 +83,9 @@ impl Ledger {
         }
     }
 
-    /// Returns the status updates that were added after the latest SUBSCRIBE call was built, and marks them as sent.
-    /// That call did not include them, so send them once the agent has confirmed the subscription.
+    /// Returns the status updates that were added after the latest SUBSCRIBE call was built, and
+    /// marks them as sent. That call did not include them, so send them once the agent has
+    /// confirmed the subscription.
     pub(crate) fn take_unsent(&self) -> Vec<v1::TaskStatus> {
         let mut entries = self.0.lock();
         let unsent = entries.updates.iter_mut().filter(|entry| !entry.sent);
@@ -95,8 +98,8 @@ impl Ledger {
 }
 
 impl Entries {
-    /// Removes the update with this `uuid`. The linear search is cheap: the agent acknowledges the oldest updates
-    /// first, and those are at the front.
+    /// Removes the update with this `uuid`. The linear search is cheap: the agent acknowledges the
+    /// oldest updates first, and those are at the front.
     fn forget(&mut self, uuid: &Bytes) {
         let position =
             self.updates.iter().position(|entry| entry.status.uuid.as_ref() == Some(uuid));

@@ -1,5 +1,6 @@
-//! The fallback to offers. In a busy cluster, freed resources are offered to other frameworks before a commit can take
-//! them. A framework gets its fair share there only by waiting for offers too.
+//! The fallback to offers. In a busy cluster, freed resources are offered to other frameworks
+//! before a commit can take them. A framework gets its fair share there only by waiting for offers
+//! too.
 
 use std::collections::{HashSet, VecDeque};
 use std::time::Duration;
@@ -11,7 +12,8 @@ use crate::v1::scheduler::{Call, call};
 
 /// Number of failed attempts in a row after which offers are revived.
 const FAILURES_MAX: u32 = 3;
-/// Longest time to hold an offer. Two gangs that each hold a part of the cluster must not wait for each other forever.
+/// Longest time to hold an offer. Two gangs that each hold a part of the cluster must not wait for
+/// each other forever.
 const HOLD_TIME: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
@@ -65,7 +67,8 @@ impl Fallback {
         self.offers.front().map(|(due, _)| *due)
     }
 
-    /// Revives or suppresses offers, and declines the offers that are not needed or have been held long enough.
+    /// Revives or suppresses offers, and declines the offers that are not needed or have been held
+    /// long enough.
     pub(super) fn advance(
         &mut self,
         now: Instant,

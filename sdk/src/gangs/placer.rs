@@ -17,9 +17,11 @@ use crate::v1::scheduler::event::commit_result::conflict::Reason;
 use crate::v1::task_status::Reason::Reconciliation;
 use crate::{CallError, Event, v1};
 
-/// Maximum number of commits that await their results. More would be chosen from an older view, and conflict more often.
+/// Maximum number of commits that await their results. More would be chosen from an older view, and
+/// conflict more often.
 const IN_FLIGHT_MAX: usize = 64;
-/// Time for which the view is not used after a conflict that it cannot show, such as a quota, or after repeated conflicts.
+/// Time for which the view is not used after a conflict that it cannot show, such as a quota, or
+/// after repeated conflicts.
 const PAUSE: Duration = Duration::from_millis(100);
 /// Interval of reconciliations. A gang that does not fit for this long counts as a failed attempt.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -46,7 +48,8 @@ pub(super) struct Placer {
     in_flight: BTreeMap<String, Attempt>,
     /// Attempts whose results were lost with the connection.
     unanswered: Vec<Attempt>,
-    /// The tasks of such attempts that turned out not to be placed. Answers to repeated reconciliations may still arrive.
+    /// The tasks of such attempts that turned out not to be placed. Answers to repeated
+    /// reconciliations may still arrive.
     denied: BTreeSet<String>,
     /// Source of the numbers of gangs and commits.
     counter: u64,
@@ -154,7 +157,8 @@ impl Placer {
             .insert(id, Attempt { number, place, tasks, offers, denials: BTreeMap::new() });
     }
 
-    /// Removes an attempt that has an answer, and gives back any offers that the master has not used for it.
+    /// Removes an attempt that has an answer, and gives back any offers that the master has not
+    /// used for it.
     fn finish(&mut self, id: &str, is_placed: bool) -> Option<Attempt> {
         let mut attempt = self.in_flight.remove(id)?;
         attempt.tasks.iter().for_each(|task| self.view.settle(task, is_placed));
@@ -202,7 +206,8 @@ impl Placer {
         attempt.denials.into_values().for_each(|status| self.handle_status(status));
     }
 
-    /// Omits the agents, because the master reports any task on an unreachable agent as unreachable.
+    /// Omits the agents, because the master reports any task on an unreachable agent as
+    /// unreachable.
     fn reconcile(&mut self) {
         for attempt in &self.unanswered {
             self.calls.push_back(reconciliation(
@@ -211,7 +216,8 @@ impl Placer {
         }
     }
 
-    /// Passes a status update on. For a commit without a result, one known task proves that the master placed the gang.
+    /// Passes a status update on. For a commit without a result, one known task proves that the
+    /// master placed the gang.
     fn handle_status(&mut self, status: v1::TaskStatus) {
         let has_task =
             |attempt: &Attempt| attempt.tasks.iter().any(|task| task.task_id == status.task_id);

@@ -87,7 +87,8 @@ impl View {
         self.change(&task.agent_id, |agent| agent.claimed += parse(&task.resources).non_shared());
     }
 
-    /// Ends a claim. The resources of a placed task stay hidden until the master sends its agent again.
+    /// Ends a claim. The resources of a placed task stay hidden until the master sends its agent
+    /// again.
     pub(super) fn settle(&mut self, task: &v1::TaskInfo, is_placed: bool) {
         let resources = parse(&task.resources).non_shared();
         self.change(&task.agent_id, |agent| {
@@ -105,8 +106,8 @@ impl View {
             agent.unused.without(&agent.claimed).allocate(self.role.as_str()).to_proto();
     }
 
-    /// Yields the agents in random order, so that frameworks rarely choose the same agent. The shuffle is lazy, because
-    /// most placements look at few agents.
+    /// Yields the agents in random order, so that frameworks rarely choose the same agent. The
+    /// shuffle is lazy, because most placements look at few agents.
     pub(super) fn shuffled(&mut self) -> impl Iterator<Item = &v1::Offer> {
         let (agents, order, random) = (&self.agents, &mut self.order, &mut self.random);
         (0..order.len()).rev().filter_map(move |last| {

@@ -15,19 +15,20 @@ use crate::transport::Transport;
 use crate::v1::master::operator_client::OperatorClient;
 use crate::v1::master::{Call, call};
 
-/// Timeout for a subscription. It is long because a master answers only after its log has committed the subscription.
+/// Timeout for a subscription. It is long because a master answers only after its log has committed
+/// the subscription.
 const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Replaces `SUBSCRIBE_TIMEOUT` if there are several servers to try. It is shorter, so that the client soon moves on
-/// from a hung server to the next.
+/// Replaces `SUBSCRIBE_TIMEOUT` if there are several servers to try. It is shorter, so that the
+/// client soon moves on from a hung server to the next.
 const SUBSCRIBE_TIMEOUT_MULTI_SERVER: Duration = Duration::from_secs(10);
 
-/// Timeout for checking that a master that ZooKeeper announces as the new leader answers calls. After a failed check,
-/// this is also the delay before the next check.
+/// Timeout for checking that a master that ZooKeeper announces as the new leader answers calls.
+/// After a failed check, this is also the delay before the next check.
 const LEADER_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Disables the backoff of the leader search. The scheduler and executor apply their own backoff between
-/// attempts to connect.
+/// Disables the backoff of the leader search. The scheduler and executor apply their own backoff
+/// between attempts to connect.
 const NO_PAUSES: Pauses = Pauses { first: Duration::ZERO, longest: Duration::ZERO };
 
 /// The reason why one server did not accept the subscription.
@@ -67,14 +68,16 @@ pub(crate) struct Finder {
     detector: Detector,
     transport: Transport,
     search: Search,
-    /// The first address that the detector returned in the latest attempt, which is the most likely leader.
+    /// The first address that the detector returned in the latest attempt, which is the most likely
+    /// leader.
     likely_leader: Option<Address>,
     /// The server that accepted the subscription.
     current_server: Option<Address>,
     /// The term in which `current_server` leads.
     term: Option<Term>,
-    /// The last master that answered with a redirect, and so is not the leader. If ZooKeeper announces this master as
-    /// the new leader, the client assumes that ZooKeeper is out of date and keeps its current connection.
+    /// The last master that answered with a redirect, and so is not the leader. If ZooKeeper
+    /// announces this master as the new leader, the client assumes that ZooKeeper is out of date
+    /// and keeps its current connection.
     rejected: Option<Address>,
 }
 
@@ -141,7 +144,8 @@ impl Finder {
                 _ => error,
             });
         }
-        // A master that answered without a redirect may be the leader, so its reason is the most useful one.
+        // A master that answered without a redirect may be the leader, so its reason is the most
+        // useful one.
         match best_error {
             Some(error @ ConnectError::NotReady { .. }) => Err(error),
             other => Err(redirect.or(other).unwrap_or(no_address(A::SERVER))),
@@ -159,8 +163,8 @@ impl Finder {
         self.search.refused(leader);
     }
 
-    /// Waits until the current master is replaced, and returns the new leader. A master that hangs or has lost power
-    /// closes no connection, so no connection error occurs. Cancel-safe.
+    /// Waits until the current master is replaced, and returns the new leader. A master that hangs
+    /// or has lost power closes no connection, so no connection error occurs. Cancel-safe.
     pub(crate) async fn wait_for_new_leader(&self) -> Address {
         let (Some(current), Some(term)) = (&self.current_server, &self.term) else {
             return self.wait_for_announcement().await;
@@ -178,10 +182,11 @@ impl Finder {
                 .detector
                 .wait_for_new_leader(self.current_server.as_ref(), self.rejected.as_ref())
                 .await;
-            // ZooKeeper's data may be stale, so the code below checks that the announced master really is the leader.
+            // ZooKeeper's data may be stale, so the code below checks that the announced master
+            // really is the leader.
             let target = self.detector.target(&announced);
-            // The leader check is a gRPC call. Skip it if this client uses HTTP, because the master may be a Mesos
-            // master, which has no gRPC.
+            // The leader check is a gRPC call. Skip it if this client uses HTTP, because the master
+            // may be a Mesos master, which has no gRPC.
             let uses_grpc = Encoding::of(self.transport).is_none();
             if !uses_grpc || timeout(LEADER_CHECK_TIMEOUT, is_leader(&target)).await == Ok(true) {
                 return announced;
@@ -241,7 +246,8 @@ impl Finder {
     }
 }
 
-/// Returns whether the master is the leader. Sends GET_HEALTH over gRPC, which only the leader answers successfully.
+/// Returns whether the master is the leader. Sends GET_HEALTH over gRPC, which only the leader
+/// answers successfully.
 async fn is_leader(master: &Target) -> bool {
     let Ok(channel) = master.connect().await else { return false };
     let call = Call { r#type: Some(call::Type::GetHealth as i32), ..Call::default() };
@@ -249,8 +255,8 @@ async fn is_leader(master: &Target) -> bool {
     answer.is_ok_and(|_| true)
 }
 
-/// Returns the priority of an error. When all servers fail, the error with the highest priority is reported. "Not
-/// ready" has the highest priority, followed by failures to connect.
+/// Returns the priority of an error. When all servers fail, the error with the highest priority is
+/// reported. "Not ready" has the highest priority, followed by failures to connect.
 fn rank(error: &ConnectError) -> u8 {
     match error {
         ConnectError::NotReady { .. } => 2,

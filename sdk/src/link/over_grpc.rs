@@ -1,5 +1,5 @@
-//! A subscription's connection over gRPC: one stream of calls to the server, and one stream of events and responses
-//! from it.
+//! A subscription's connection over gRPC: one stream of calls to the server, and one stream of
+//! events and responses from it.
 
 use mezzo_access::{AuthChannel, ErrorCode};
 use mezzo_discovery::{Address, LEADER_METADATA, MASTER_PORT, Term};
@@ -55,8 +55,8 @@ impl<A: Api> Incoming<A> {
     }
 }
 
-/// Returns the leader's address from the gRPC status with which a follower refused a call. Such a status is the
-/// equivalent of an HTTP redirect.
+/// Returns the leader's address from the gRPC status with which a follower refused a call. Such a
+/// status is the equivalent of an HTTP redirect.
 pub(crate) fn leader_of(status: &tonic::Status) -> Option<Address> {
     let leader = status.metadata().get(LEADER_METADATA)?.to_str().ok()?;
     Address::parse(leader, MASTER_PORT).ok()

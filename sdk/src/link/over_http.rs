@@ -1,5 +1,5 @@
-//! A subscription over Mesos' HTTP API. It uses one connection for the stream of events, and another for calls. Calls
-//! are sent one after the other, so that they arrive in order.
+//! A subscription over Mesos' HTTP API. It uses one connection for the stream of events, and
+//! another for calls. Calls are sent one after the other, so that they arrive in order.
 
 use std::time::Duration;
 
@@ -14,21 +14,23 @@ use crate::endpoint::Target;
 use crate::error::ConnectError;
 use crate::http_api::{Encoding, Peer, RecordReader, RecordsError, Reply, Sender, send};
 
-/// The header with the id of a subscription. A master sets it in its response to SUBSCRIBE, and the client repeats it
-/// in every later call. Agents do not use this header.
+/// The header with the id of a subscription. A master sets it in its response to SUBSCRIBE, and the
+/// client repeats it in every later call. Agents do not use this header.
 const STREAM_ID: HeaderName = HeaderName::from_static("mesos-stream-id");
 
 /// Timeout for the response to a call. When it expires, the SDK treats the connection as lost.
 const CALL_TIMEOUT: Duration = Duration::from_secs(75);
 
-/// Time to wait for the responses to pending calls after the event stream ends. For example, TEARDOWN ends the stream,
-/// and its response may arrive slightly later on the separate connection for calls.
+/// Time to wait for the responses to pending calls after the event stream ends. For example,
+/// TEARDOWN ends the stream, and its response may arrive slightly later on the separate connection
+/// for calls.
 const LINGER: Duration = Duration::from_secs(2);
 
 pub(super) struct Incoming<A: Api> {
     records: RecordReader<A::Event>,
     outcomes: mpsc::Receiver<Outcome>,
-    /// Time at which to stop waiting for the responses to pending calls. `None` until the event stream ends.
+    /// Time at which to stop waiting for the responses to pending calls. `None` until the event
+    /// stream ends.
     linger_deadline: Option<Instant>,
 }
 
@@ -118,8 +120,8 @@ impl<A: Api> Incoming<A> {
     }
 }
 
-/// Posts queued calls in order and forwards the results. A call that gets no response ends the connection, because the
-/// server may or may not have acted on it.
+/// Posts queued calls in order and forwards the results. A call that gets no response ends the
+/// connection, because the server may or may not have acted on it.
 async fn post_all<A: Api>(
     peer: Peer,
     stream_id: Option<HeaderValue>,

@@ -14,7 +14,8 @@ pub(crate) struct Queues<A: Api, E> {
 }
 
 impl<A: Api, E> Queues<A, E> {
-    /// Runs `work`. Calls that arrive meanwhile fail as disconnected. Returns `None` if the event stream was dropped.
+    /// Runs `work`. Calls that arrive meanwhile fail as disconnected. Returns `None` if the event
+    /// stream was dropped.
     pub(crate) async fn while_disconnected<T>(
         &mut self,
         work: impl Future<Output = T>,
@@ -24,14 +25,15 @@ impl<A: Api, E> Queues<A, E> {
             tokio::select! {
                 outcome = &mut work => return Some(outcome),
                 () = self.events.closed() => return None,
-                // `recv` is cancel-safe. Once all senders are dropped it returns `None`, which disables this branch.
+                // `recv` is cancel-safe. Once all senders are dropped it returns `None`, which
+                // disables this branch.
                 Some(command) = self.commands.recv() => command.refuse_disconnected(),
             }
         }
     }
 
-    /// Emits `event`, then waits until the event queue is at most half full, so that the next connection does not
-    /// overflow it at once. Returns `None` if the event stream was dropped.
+    /// Emits `event`, then waits until the event queue is at most half full, so that the next
+    /// connection does not overflow it at once. Returns `None` if the event stream was dropped.
     pub(crate) async fn announce_disconnection(&mut self, event: E) -> Option<()> {
         let events = self.events.clone();
         let announce = async {
@@ -43,8 +45,9 @@ impl<A: Api, E> Queues<A, E> {
 
     /// Ends the event stream with `reason`.
     pub(crate) async fn close(&mut self, reason: SubscriptionEnd) {
-        // Fail the queued calls before sending the final event. The application may be waiting for such a call instead
-        // of reading events. If the event queue is full, sending first would deadlock.
+        // Fail the queued calls before sending the final event. The application may be waiting for
+        // such a call instead of reading events. If the event queue is full, sending first would
+        // deadlock.
         self.commands.close();
         while let Some(command) = self.commands.recv().await {
             command.refuse_ended();

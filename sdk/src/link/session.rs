@@ -44,20 +44,21 @@ struct PendingCall<A: Api> {
 /// The result of [`Session::step`].
 pub(crate) enum Step<A: Api> {
     Event(A::Event),
-    /// The server answered a call whose result the SDK itself must act on, such as TEARDOWN. `context` is the
-    /// [`Api::CallContext`] that was saved when the call was sent.
+    /// The server answered a call whose result the SDK itself must act on, such as TEARDOWN.
+    /// `context` is the [`Api::CallContext`] that was saved when the call was sent.
     Answered {
         context: A::CallContext,
         accepted: bool,
     },
 }
 
-/// The state of one connection to the server. Dropping the session drops the reply channels, so unanswered calls fail
-/// as disconnected.
+/// The state of one connection to the server. Dropping the session drops the reply channels, so
+/// unanswered calls fail as disconnected.
 pub(crate) struct Session<A: Api> {
     link: Link<A>,
     pending: HashMap<u64, PendingCall<A>>,
-    /// Calls that the SDK generates itself, such as heartbeats. They are sent before the application's calls.
+    /// Calls that the SDK generates itself, such as heartbeats. They are sent before the
+    /// application's calls.
     backlog: VecDeque<(&'static str, A::Call)>,
     next_to_send: Option<NumberedCall<A>>,
     sequence: u64,
@@ -79,8 +80,8 @@ impl<A: Api> Session<A> {
         session
     }
 
-    /// Queues a call that the SDK generates itself. Its response is not awaited. The queue has no size limit, so the
-    /// caller must limit the number of calls that it adds.
+    /// Queues a call that the SDK generates itself. Its response is not awaited. The queue has no
+    /// size limit, so the caller must limit the number of calls that it adds.
     pub(crate) fn enqueue(&mut self, name: &'static str, call: A::Call) {
         self.backlog.push_back((name, call));
     }
@@ -100,8 +101,8 @@ impl<A: Api> Session<A> {
                 self.queue(name, call, None);
             }
             let deadline = self.watchdog.deadline();
-            // Clone the sender, so that the permit from `reserve` does not borrow `self`. The other branches of the
-            // `select!` need to change `self`.
+            // Clone the sender, so that the permit from `reserve` does not borrow `self`. The other
+            // branches of the `select!` need to change `self`.
             let outgoing = self.link.outgoing.clone();
             tokio::select! {
                 // Cancel-safe: a partial message stays in the stream.

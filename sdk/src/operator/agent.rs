@@ -139,8 +139,8 @@ impl Agent {
         }
     }
 
-    /// Returns the resource usage of all running tasks, or only of `task` if it is given. The response also
-    /// says which counters are unavailable. A Mezzo extension that requires gRPC.
+    /// Returns the resource usage of all running tasks, or only of `task` if it is given. The
+    /// response also says which counters are unavailable. A Mezzo extension that requires gRPC.
     ///
     /// # Errors
     /// Returns an [`OperatorError`] if the agent refuses the call or the connection is lost.

@@ -19,8 +19,9 @@ pub struct FileRequest {
     pub offset: i64,
     /// Keep streaming appended data until the task ends.
     pub follow: bool,
-    /// If true, also reads the older output of `stdout` or `stderr` that log rotation has moved to other files and not
-    /// yet deleted. With this option or with `follow`, offsets count from the first byte that the task ever wrote.
+    /// If true, also reads the older output of `stdout` or `stderr` that log rotation has moved to
+    /// other files and not yet deleted. With this option or with `follow`, offsets count from the
+    /// first byte that the task ever wrote.
     pub with_rotated: bool,
 }
 

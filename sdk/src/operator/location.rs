@@ -4,9 +4,9 @@ use crate::v1::master::response::get_agents;
 
 const DEFAULT_PORT: i32 = 5051;
 
-/// Returns the addresses at which the agent may be reachable, as `host:port`. The address that the agent listens on
-/// comes first; it is taken from the libprocess id in `agent.pid` (`name@ip:port`). The host name comes second, because
-/// it may not resolve on this machine.
+/// Returns the addresses at which the agent may be reachable, as `host:port`. The address that the
+/// agent listens on comes first; it is taken from the libprocess id in `agent.pid`
+/// (`name@ip:port`). The host name comes second, because it may not resolve on this machine.
 pub fn agent_addresses(agent: &get_agents::Agent) -> Vec<String> {
     let bound_address = agent
         .pid

@@ -83,8 +83,8 @@ impl Master {
         Master::connect_first(transport, &detector.with_identity(identity.into())).await
     }
 
-    /// Like [`connect_as`](Self::connect_as) over gRPC, but tries the last leader first. A short-lived program then does
-    /// not wait for a master whose machine is off.
+    /// Like [`connect_as`](Self::connect_as) over gRPC, but tries the last leader first. A
+    /// short-lived program then does not wait for a master whose machine is off.
     ///
     /// # Errors
     /// Returns the same errors as [`connect`](Self::connect).
@@ -122,7 +122,8 @@ impl Master {
         Ok(Master { address: target.address.clone(), identity, transport, backend })
     }
 
-    /// Returns the `host:port` of the master that this client first connected to, which may not be the leader.
+    /// Returns the `host:port` of the master that this client first connected to, which may not be
+    /// the leader.
     pub fn address(&self) -> &str {
         &self.address
     }
@@ -182,12 +183,13 @@ impl Master {
             .map_err(|status| self.status_error("KillTask", status))
     }
 
-    /// Changes the CPUs or the memory of a running task, and returns its new size once the agent has applied it. Without
-    /// `framework_id`, the task id must be unique in the cluster. A Mezzo extension that requires gRPC.
+    /// Changes the CPUs or the memory of a running task, and returns its new size once the agent
+    /// has applied it. Without `framework_id`, the task id must be unique in the cluster. A Mezzo
+    /// extension that requires gRPC.
     ///
     /// # Errors
-    /// Returns an [`OperatorError`] if the growth does not fit, the task uses more memory than its new limit, the master
-    /// refuses the call for another reason, or the connection is lost.
+    /// Returns an [`OperatorError`] if the growth does not fit, the task uses more memory than its
+    /// new limit, the master refuses the call for another reason, or the connection is lost.
     pub async fn resize_task(
         &self,
         task_id: v1::TaskId,

@@ -31,7 +31,8 @@ pub enum ClusterEvent {
         framework_id: v1::FrameworkId,
         /// The reported status.
         status: v1::TaskStatus,
-        /// The task's latest state known to the master, which may be newer than the state in `status`.
+        /// The task's latest state known to the master, which may be newer than the state in
+        /// `status`.
         state: TaskState,
     },
     /// An agent registered.

@@ -12,8 +12,8 @@ use mezzo_access::AuthChannel;
 
 pub(crate) struct Api;
 
-/// A call whose effect the SDK must remember, because it changes whether or how the SDK resubscribes, or because the
-/// SDK must clean up after a refusal.
+/// A call whose effect the SDK must remember, because it changes whether or how the SDK
+/// resubscribes, or because the SDK must clean up after a refusal.
 #[derive(Debug)]
 pub(crate) enum TrackedCall {
     Teardown,
@@ -90,8 +90,9 @@ impl link::Api for Api {
     }
 }
 
-/// Builds the DECLINE call for the offers of an ACCEPT call. It has the default filter, because the filter of the
-/// ACCEPT call may be invalid, or so short that the scheduler would repeat the refused call without a pause.
+/// Builds the DECLINE call for the offers of an ACCEPT call. It has the default filter, because the
+/// filter of the ACCEPT call may be invalid, or so short that the scheduler would repeat the
+/// refused call without a pause.
 fn decline_for(accept: &Call) -> Option<Call> {
     let offer_ids = accept.accept.as_ref()?.offer_ids.clone();
     Some(Call {

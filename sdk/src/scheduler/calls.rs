@@ -45,8 +45,8 @@ impl Calls {
         &self.framework_id
     }
 
-    /// Launches tasks on an offer. Unused resources may be offered again immediately. If `tasks` is empty, declines the
-    /// offer for the master's default refusal time of 5 s.
+    /// Launches tasks on an offer. Unused resources may be offered again immediately. If `tasks` is
+    /// empty, declines the offer for the master's default refusal time of 5 s.
     pub async fn launch(
         &self,
         offer: &v1::Offer,
@@ -63,7 +63,8 @@ impl Calls {
         self.accept(vec![offer.id.clone()], vec![launch], Some(Duration::ZERO)).await
     }
 
-    /// Launches a [pod](crate::Pod) or a further group of its tasks. Unused resources may be offered again immediately.
+    /// Launches a [pod](crate::Pod) or a further group of its tasks. Unused resources may be
+    /// offered again immediately.
     pub async fn launch_group(
         &self,
         offer: &v1::Offer,
@@ -73,9 +74,9 @@ impl Calls {
         self.accept(vec![offer.id.clone()], vec![launch], Some(Duration::ZERO)).await
     }
 
-    /// Applies operations to offers, which must all be from one agent. The master does not offer the unused resources
-    /// to this framework again for the duration `refuse` (default: 5 s). If the master refuses the call, the SDK
-    /// declines the offers.
+    /// Applies operations to offers, which must all be from one agent. The master does not offer
+    /// the unused resources to this framework again for the duration `refuse` (default: 5 s). If
+    /// the master refuses the call, the SDK declines the offers.
     pub async fn accept(
         &self,
         offer_ids: Vec<v1::OfferId>,
@@ -90,8 +91,8 @@ impl Calls {
         .await
     }
 
-    /// Declines offers. The master does not offer their resources to this framework again for the duration `refuse`
-    /// (default: 5 s).
+    /// Declines offers. The master does not offer their resources to this framework again for the
+    /// duration `refuse` (default: 5 s).
     pub async fn decline(
         &self,
         offer_ids: Vec<v1::OfferId>,
@@ -125,11 +126,12 @@ impl Calls {
         .await
     }
 
-    /// States up to 32 kinds of tasks that wait for offers in `role`, and replaces the role's earlier demands; see
-    /// [`Task::waiting`](crate::Task::waiting). The master rescinds unused offers of other frameworks for these tasks.
+    /// States up to 32 kinds of tasks that wait for offers in `role`, and replaces the role's
+    /// earlier demands; see [`Task::waiting`](crate::Task::waiting). The master rescinds unused
+    /// offers of other frameworks for these tasks.
     ///
-    /// Repeat the call after each [`Event::Subscribed`](crate::Event::Subscribed), and withdraw a demand before
-    /// launching its last task.
+    /// Repeat the call after each [`Event::Subscribed`](crate::Event::Subscribed), and withdraw a
+    /// demand before launching its last task.
     pub async fn demand(
         &self,
         role: impl Into<String>,
@@ -159,9 +161,10 @@ impl Calls {
         .await
     }
 
-    /// Changes the CPUs or the memory of a running task; see [`TaskSize`](crate::TaskSize). A `TASK_RUNNING` update with
-    /// `size` reports success. With an `operation_id`, an [`Event::OperationUpdate`](crate::Event::OperationUpdate) reports
-    /// success or failure. The master refuses growth that does not fit with status 409.
+    /// Changes the CPUs or the memory of a running task; see [`TaskSize`](crate::TaskSize). A
+    /// `TASK_RUNNING` update with `size` reports success. With an `operation_id`, an
+    /// [`Event::OperationUpdate`](crate::Event::OperationUpdate) reports success or failure. The
+    /// master refuses growth that does not fit with status 409.
     pub async fn resize(
         &self,
         task_id: v1::TaskId,
@@ -177,8 +180,9 @@ impl Calls {
         .await
     }
 
-    /// Places tasks on their agents atomically and without offers. An [`Event::CommitResult`](crate::Event::CommitResult) with
-    /// this `id` follows. [`Gangs`](crate::Gangs) also chooses the agents and retries.
+    /// Places tasks on their agents atomically and without offers. An
+    /// [`Event::CommitResult`](crate::Event::CommitResult) with this `id` follows.
+    /// [`Gangs`](crate::Gangs) also chooses the agents and retries.
     pub async fn commit(
         &self,
         id: impl Into<String>,
@@ -199,8 +203,9 @@ impl Calls {
         }
     }
 
-    /// Queues a call without waiting for the response. Drops the call if the subscription has ended. Cancel-safe: if
-    /// the future is dropped before it completes, the call has not been queued.
+    /// Queues a call without waiting for the response. Drops the call if the subscription has
+    /// ended. Cancel-safe: if the future is dropped before it completes, the call has not been
+    /// queued.
     pub async fn queue(&self, call: Call) {
         drop(self.pipeline(call).await);
     }
@@ -244,8 +249,9 @@ impl Calls {
         .await
     }
 
-    /// Accepts inverse offers, which are the master's requests to release resources before maintenance. The framework
-    /// must then release the resources itself. The master does not repeat the request within the duration `refuse`.
+    /// Accepts inverse offers, which are the master's requests to release resources before
+    /// maintenance. The framework must then release the resources itself. The master does not
+    /// repeat the request within the duration `refuse`.
     pub async fn accept_inverse_offers(
         &self,
         offer_ids: Vec<v1::OfferId>,
@@ -262,8 +268,9 @@ impl Calls {
         .await
     }
 
-    /// Declines inverse offers, which are the master's requests to release resources before maintenance. The
-    /// maintenance may happen anyway. The master does not repeat the request within the duration `refuse`.
+    /// Declines inverse offers, which are the master's requests to release resources before
+    /// maintenance. The maintenance may happen anyway. The master does not repeat the request
+    /// within the duration `refuse`.
     pub async fn decline_inverse_offers(
         &self,
         offer_ids: Vec<v1::OfferId>,
@@ -351,8 +358,8 @@ impl Calls {
         self.pipeline(call).await.await
     }
 
-    /// Like [`queue`](Self::queue), but returns a future for the response. Use it to send calls in order without
-    /// waiting for each response.
+    /// Like [`queue`](Self::queue), but returns a future for the response. Use it to send calls in
+    /// order without waiting for each response.
     pub async fn pipeline(
         &self,
         mut call: Call,

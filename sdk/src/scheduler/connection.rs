@@ -1,8 +1,10 @@
-//! The Tokio task that owns a scheduler's connection: it sends calls, receives events and reconnects.
+//! The Tokio task that owns a scheduler's connection: it sends calls, receives events and
+//! reconnects.
 //!
-//! While a call is pending, this Tokio task never waits for room in the event queue. Waiting could deadlock, because
-//! the application may be waiting for that call instead of reading events. Instead, a full event queue closes the
-//! connection. Pending calls then fail as disconnected, and the application can read its events again.
+//! While a call is pending, this Tokio task never waits for room in the event queue. Waiting could
+//! deadlock, because the application may be waiting for that call instead of reading events.
+//! Instead, a full event queue closes the connection. Pending calls then fail as disconnected, and
+//! the application can read its events again.
 
 use std::pin::pin;
 
@@ -111,7 +113,8 @@ impl Connection {
             let step = tokio::select! {
                 // Cancel-safe; see `Session::step`.
                 step = session.step(&mut self.queues.commands) => step,
-                // Cancel-safe: `leader_changed` is pinned outside the loop, so it keeps its progress.
+                // Cancel-safe: `leader_changed` is pinned outside the loop, so it keeps its
+                // progress.
                 leader = &mut leader_changed => return SessionEnd::Replaced(leader),
                 () = self.queues.events.closed() => return SessionEnd::EventsDropped,
             };
@@ -136,7 +139,8 @@ impl Connection {
                 Ok(Step::Answered { context: call, accepted: true }) => {
                     self.subscription.apply_accepted_call(call)
                 }
-                // The offers of a refused call stay open, although the application has used them up.
+                // The offers of a refused call stay open, although the application has used them
+                // up.
                 Ok(Step::Answered {
                     context: TrackedCall::Accept { decline },
                     accepted: false,

@@ -28,12 +28,14 @@ pub enum Event {
     /// An operation status update. Needs an acknowledgement if it has a `uuid`; see
     /// [`crate::Acknowledgement`].
     OperationUpdate(v1::OperationStatus),
-    /// A change of the unused resources. Needs the capability `OPTIMISTIC_OFFERS`; see [`crate::Gangs`].
+    /// A change of the unused resources. Needs the capability `OPTIMISTIC_OFFERS`; see
+    /// [`crate::Gangs`].
     Availability(scheduler::event::Availability),
     /// The outcome of [`crate::Calls::commit`].
     CommitResult(scheduler::event::CommitResult),
-    /// A change of the agents that are suspect, are shutting down or have problems. Needs the capability
-    /// `AGENT_CONDITIONS`, or [`Scheduler::watch_agent_conditions`](crate::Scheduler::watch_agent_conditions).
+    /// A change of the agents that are suspect, are shutting down or have problems. Needs the
+    /// capability `AGENT_CONDITIONS`, or
+    /// [`Scheduler::watch_agent_conditions`](crate::Scheduler::watch_agent_conditions).
     AgentConditions(scheduler::event::AgentConditions),
     /// Data from an executor of the framework.
     Message {
@@ -62,8 +64,8 @@ pub enum Event {
     },
 }
 
-/// A decoded event from the master. The application receives only the contents of the `Event` variant; the SDK handles
-/// the other variants itself.
+/// A decoded event from the master. The application receives only the contents of the `Event`
+/// variant; the SDK handles the other variants itself.
 #[expect(clippy::large_enum_variant, reason = "only one short-lived value exists at a time")]
 pub(crate) enum DecodedEvent {
     Event(Event),

@@ -29,7 +29,8 @@ pub struct Events {
     ended: Option<SubscriptionEnd>,
 }
 
-/// The schedule of implicit reconciliation, a periodic request for the state of all the framework's tasks.
+/// The schedule of implicit reconciliation, a periodic request for the state of all the framework's
+/// tasks.
 #[derive(Debug)]
 struct ImplicitReconciliation {
     interval: Duration,
@@ -61,16 +62,16 @@ impl Events {
     /// update. Cancel-safe: dropping the future loses no event and no acknowledgement.
     ///
     /// # Errors
-    /// Returns [`SubscriptionEnd`] if the subscription has ended permanently. Every later call returns the
-    /// same error.
+    /// Returns [`SubscriptionEnd`] if the subscription has ended permanently. Every later call
+    /// returns the same error.
     pub async fn next(&mut self) -> Result<Event, SubscriptionEnd> {
         if let Some(ended) = &self.ended {
             return Err(ended.clone());
         }
         if let Some(call) = &self.pending_ack {
-            // Queue the acknowledgement without waiting for the master's response: if it is lost, the agent resends the
-            // update. Clear `pending_ack` only after queuing, because this future may be dropped while it waits for
-            // room in the queue.
+            // Queue the acknowledgement without waiting for the master's response: if it is lost,
+            // the agent resends the update. Clear `pending_ack` only after queuing, because this
+            // future may be dropped while it waits for room in the queue.
             self.calls.queue(call.clone()).await;
             self.pending_ack = None;
         }
@@ -113,10 +114,10 @@ impl Events {
         self.reconciled = self.reconciliation.is_none();
     }
 
-    /// Acknowledges the most recently returned status update now, and waits until the master accepts the
-    /// acknowledgement. Automatic acknowledgement otherwise happens only in the next call of `next`, so call this
-    /// before a scheduler exits without tearing down its framework. Does nothing if no automatic acknowledgement is
-    /// pending.
+    /// Acknowledges the most recently returned status update now, and waits until the master
+    /// accepts the acknowledgement. Automatic acknowledgement otherwise happens only in the next
+    /// call of `next`, so call this before a scheduler exits without tearing down its framework.
+    /// Does nothing if no automatic acknowledgement is pending.
     ///
     /// # Errors
     /// Returns a [`CallError`] if the master refuses the acknowledgement, the connection is lost,
@@ -137,8 +138,8 @@ impl Events {
         explicit.into_iter().chain(implicit).min()
     }
 
-    /// Sends the reconciliation requests that are due. If this future is dropped midway, the next call may send a
-    /// request again, which is harmless.
+    /// Sends the reconciliation requests that are due. If this future is dropped midway, the next
+    /// call may send a request again, which is harmless.
     async fn send_due_reconciliations(&mut self) {
         let now = Instant::now();
         if let Some(explicit) =

@@ -1,7 +1,8 @@
 //! Explicit reconciliation, as described in Mesos' docs/reconciliation.md.
 //!
-//! After a failover, the master does not report a task's state until the task's agent has reregistered. The SDK
-//! therefore repeats the request, with backoff, for the tasks that have no update yet.
+//! After a failover, the master does not report a task's state until the task's agent has
+//! reregistered. The SDK therefore repeats the request, with backoff, for the tasks that have no
+//! update yet.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -30,7 +31,8 @@ pub(crate) struct Reconciliation {
 }
 
 impl Reconciliation {
-    /// Starts a reconciliation of `tasks`, with the first request due at `now`. Returns `None` if `tasks` is empty.
+    /// Starts a reconciliation of `tasks`, with the first request due at `now`. Returns `None` if
+    /// `tasks` is empty.
     pub(crate) fn of(
         tasks: impl IntoIterator<Item = (v1::TaskId, Option<v1::AgentId>)>,
         now: Instant,

@@ -13,8 +13,8 @@ pub(crate) struct Subscription {
     suppressed: BTreeSet<String>,
     constraints: Option<OfferConstraints>,
     pub(super) fence: Option<v1::state::Fence>,
-    /// The generation from the last SUBSCRIBED event. With it, the master refuses this scheduler once another scheduler
-    /// has taken the framework over.
+    /// The generation from the last SUBSCRIBED event. With it, the master refuses this scheduler
+    /// once another scheduler has taken the framework over.
     pub(super) generation: Option<u64>,
     pub(super) watches_agent_conditions: bool,
 }
@@ -57,8 +57,8 @@ impl Subscription {
         self.framework.id = Some(id);
     }
 
-    /// Updates the stored subscription settings after the master has accepted a call, so that the next SUBSCRIBE
-    /// includes the change.
+    /// Updates the stored subscription settings after the master has accepted a call, so that the
+    /// next SUBSCRIBE includes the change.
     pub(crate) fn apply_accepted_call(&mut self, call: TrackedCall) {
         match call {
             TrackedCall::Teardown | TrackedCall::Accept { .. } => {}

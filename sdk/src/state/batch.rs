@@ -13,7 +13,8 @@ pub const VALUE_BYTES_MAX: usize = 4 << 20;
 /// Estimated bytes that the masters store with each change: principal, namespace and version.
 const CHANGE_OVERHEAD_BYTES: usize = 128;
 
-/// Changes that the masters apply together or not at all. The last change of a key replaces its earlier changes.
+/// Changes that the masters apply together or not at all. The last change of a key replaces its
+/// earlier changes.
 #[derive(Debug, Clone, Default)]
 #[must_use]
 pub struct Batch {
@@ -28,8 +29,9 @@ impl Batch {
         Self::default()
     }
 
-    /// Asks the masters to store the batch even while their disk is full. Use this only for the few bytes that a new
-    /// holder of the lease must write, because these batches and the leases share 256 KiB per principal.
+    /// Asks the masters to store the batch even while their disk is full. Use this only for the few
+    /// bytes that a new holder of the lease must write, because these batches and the leases share
+    /// 256 KiB per principal.
     pub fn essential(self) -> Self {
         Self { is_essential: true, ..self }
     }
@@ -39,14 +41,15 @@ impl Batch {
         self.change(key.into(), Some(value.into()), None)
     }
 
-    /// Sets a key, and asks the masters to store the value encrypted. A cluster that never had a secrets key stores
-    /// the plain value, as [`Entry::encrypted`](super::Entry::encrypted) shows.
+    /// Sets a key, and asks the masters to store the value encrypted. A cluster that never had a
+    /// secrets key stores the plain value, as [`Entry::encrypted`](super::Entry::encrypted) shows.
     pub fn put_encrypted(self, key: impl Into<String>, value: impl Into<Bytes>) -> Self {
         let value = Some(value.into());
         self.insert(Change { key: key.into(), value, expected_version: None, encrypt: true })
     }
 
-    /// Sets a key, and makes the batch fail unless the key has `version`. A missing key has version 0.
+    /// Sets a key, and makes the batch fail unless the key has `version`. A missing key has
+    /// version 0.
     pub fn put_if(self, key: impl Into<String>, value: impl Into<Bytes>, version: u64) -> Self {
         self.change(key.into(), Some(value.into()), Some(version))
     }

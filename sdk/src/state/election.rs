@@ -43,16 +43,18 @@ impl Election {
         Self { namespace, candidate, known_epoch: 0, probe_after_ms: 0 }
     }
 
-    /// Takes over before the lease expires if the holder's machine is lost. This works if the holder's address is a
-    /// `host:port` with the host of a master. A holder that is only slow keeps its lease for the full time.
+    /// Takes over before the lease expires if the holder's machine is lost. This works if the
+    /// holder's address is a `host:port` with the host of a master. A holder that is only slow
+    /// keeps its lease for the full time.
     pub fn probe_holder(mut self) -> Self {
         self.probe_after_ms =
             self.candidate.ttl_ms / u64::from(RENEWALS_PER_TTL) + RENEWAL_GRACE_MS;
         self
     }
 
-    /// Takes the lease if it is free, and returns this candidate's role. Later calls first wait until the lease is
-    /// released, expires or has a new holder. Also waits while no master leads. Cancel-safe.
+    /// Takes the lease if it is free, and returns this candidate's role. Later calls first wait
+    /// until the lease is released, expires or has a new holder. Also waits while no master leads.
+    /// Cancel-safe.
     ///
     /// # Errors
     /// The masters refuse the candidate, for example because it lacks the permission `store_state`.
@@ -68,7 +70,8 @@ impl Election {
                 if lease.holder != self.candidate.holder {
                     return Ok(Role::Standby { leader: lease.address });
                 }
-                // Continue under a new id, so that the next call does not renew a lease that the application has dropped.
+                // Continue under a new id, so that the next call does not renew a lease that the
+                // application has dropped.
                 self.candidate.holder = Uuid::new_v4().to_string();
                 let namespace = self.namespace.with_epoch(lease.epoch);
                 return Ok(Role::Leader(Lease::new(
@@ -78,7 +81,8 @@ impl Election {
                     response,
                 )));
             }
-            // The master answers as soon as the lease changes. The limit on the wait only detects a hung master.
+            // The master answers as soon as the lease changes. The limit on the wait only detects a
+            // hung master.
             let wait = GetLease {
                 known_epoch: self.known_epoch,
                 wait_ms: self.candidate.ttl_ms,

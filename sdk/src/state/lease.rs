@@ -11,13 +11,15 @@ use crate::v1::master::NetworkSettings;
 use crate::v1::state::call::Call as Kind;
 use crate::v1::state::{Fence, Release, Renew, Response};
 
-/// Number of renewals per lifetime. Each also times out after this fraction, which leaves time to find another master.
+/// Number of renewals per lifetime. Each also times out after this fraction, which leaves time to
+/// find another master.
 pub(super) const RENEWALS_PER_TTL: u32 = 4;
 
 /// The lease of a namespace. It renews itself until its last clone is dropped.
 ///
-/// The lease has the methods of [`Namespace`]. They wait while no master leads or the master's disk is full, apply each
-/// write exactly once, and fail with [`StateError::Fenced`] once the lease has ended.
+/// The lease has the methods of [`Namespace`]. They wait while no master leads or the master's disk
+/// is full, apply each write exactly once, and fail with [`StateError::Fenced`] once the lease has
+/// ended.
 #[derive(Debug, Clone)]
 pub struct Lease {
     namespace: Namespace,
@@ -50,19 +52,20 @@ impl Lease {
         self.namespace.fence.epoch
     }
 
-    /// Returns whether `entry` was last written before the masters were restored from a backup. Later values of the
-    /// entry may then be lost.
+    /// Returns whether `entry` was last written before the masters were restored from a backup.
+    /// Later values of the entry may then be lost.
     pub fn predates_restore(&self, entry: &Entry) -> bool {
         entry.version <= self.restored_version
     }
 
-    /// Waits until the masters refuse a renewal. A holder that reaches no master cannot know whether it still leads, and
-    /// keeps waiting; fencing makes that safe. Cancel-safe.
+    /// Waits until the masters refuse a renewal. A holder that reaches no master cannot know
+    /// whether it still leads, and keeps waiting; fencing makes that safe. Cancel-safe.
     pub async fn lost(&self) {
         self.renewals.clone().wait_for(|_| false).await.ok();
     }
 
-    /// Waits for a renewal that this clone has not reported yet; for ever if the lease is lost. Cancel-safe.
+    /// Waits for a renewal that this clone has not reported yet; for ever if the lease is lost.
+    /// Cancel-safe.
     pub async fn renewed(&mut self) {
         if self.renewals.changed().await.is_err() {
             std::future::pending().await
@@ -74,7 +77,8 @@ impl Lease {
         self.renewals.borrow().disk_shortage.clone()
     }
 
-    /// Returns the settings of the cluster network as of the latest renewal, or `None` if the network is off.
+    /// Returns the settings of the cluster network as of the latest renewal, or `None` if the
+    /// network is off.
     pub fn cluster_network(&self) -> Option<NetworkSettings> {
         self.renewals.borrow().network.clone()
     }

@@ -16,11 +16,13 @@ use crate::v1::state::{
     Write,
 };
 
-/// Time after which a call is sent to the other masters. A hung master never closes its connections.
+/// Time after which a call is sent to the other masters. A hung master never closes its
+/// connections.
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Each retry doubles the timeout up to this limit, so that a slow master can finish a large write.
 const CALL_TIMEOUT_MAX: Duration = Duration::from_secs(60);
-/// First and longest pause between retries. A holder must find a new leading master before the shortest lease expires.
+/// First and longest pause between retries. A holder must find a new leading master before the
+/// shortest lease expires.
 const PAUSES: Pauses =
     Pauses { first: Duration::from_millis(5), longest: Duration::from_millis(500) };
 /// Number of added names, and of removed names, in one call. The masters accept 1024 in total.
@@ -28,14 +30,16 @@ const NAMES_PER_CALL: usize = 512;
 
 /// A principal's namespace in the masters' key-value store. Cheap to clone.
 ///
-/// All methods return a [`StateError`] if the masters refuse the call. Without a [`Lease`](super::Lease) they also fail if
-/// no master leads, and a write that meets a failover may be applied twice or conflict with itself.
+/// All methods return a [`StateError`] if the masters refuse the call. Without a
+/// [`Lease`](super::Lease) they also fail if no master leads, and a write that meets a failover may
+/// be applied twice or conflict with itself.
 #[derive(Debug, Clone)]
 pub struct Namespace {
     pub(crate) master: Master,
     /// The name, and the epoch of the lease or 0.
     pub(super) fence: Fence,
-    /// Number of the last write under the lease. It is locked during a write, which keeps the writes in order.
+    /// Number of the last write under the lease. It is locked during a write, which keeps the
+    /// writes in order.
     sequence: Arc<Mutex<u64>>,
     retries: bool,
 }
@@ -50,7 +54,8 @@ impl Namespace {
         }
     }
 
-    /// Repeats each call until a master answers, as with a lease. A write may still be applied twice or conflict with itself.
+    /// Repeats each call until a master answers, as with a lease. A write may still be applied
+    /// twice or conflict with itself.
     #[must_use]
     pub fn retrying(self) -> Self {
         Self { retries: true, ..self }
@@ -61,8 +66,8 @@ impl Namespace {
         Self { master: self.master.clone(), fence, sequence: Arc::default(), retries: epoch != 0 }
     }
 
-    /// Creates a candidate for the lease. While it leads, the other candidates see `address`. They take over if it is
-    /// silent for `ttl`, which must be between a second and an hour.
+    /// Creates a candidate for the lease. While it leads, the other candidates see `address`. They
+    /// take over if it is silent for `ttl`, which must be between a second and an hour.
     pub fn election(&self, address: impl Into<String>, ttl: Duration) -> Election {
         Election::new(self.with_epoch(0), address.into(), ttl)
     }
@@ -77,13 +82,14 @@ impl Namespace {
         Ok(self.call(Kind::Get(Get { key: key.into() })).await?.entries.pop())
     }
 
-    /// Reads all keys that start with `prefix`, in order. A long list is read in pages, so it is not a snapshot if other
-    /// calls write meanwhile.
+    /// Reads all keys that start with `prefix`, in order. A long list is read in pages, so it is
+    /// not a snapshot if other calls write meanwhile.
     pub async fn list(&self, prefix: &str) -> Result<Vec<Entry>, StateError> {
         self.list_pages(List { prefix: prefix.to_owned(), ..List::default() }).await
     }
 
-    /// Like [`list`](Self::list), but sets [`Entry::unreadable`] instead of failing with [`StateError::Key`].
+    /// Like [`list`](Self::list), but sets [`Entry::unreadable`] instead of failing with
+    /// [`StateError::Key`].
     pub async fn list_including_unreadable(&self, prefix: &str) -> Result<Vec<Entry>, StateError> {
         let prefix = prefix.to_owned();
         self.list_pages(List { prefix, include_unreadable: true, ..List::default() }).await
@@ -101,8 +107,8 @@ impl Namespace {
         }
     }
 
-    /// Applies a batch, and returns the new version of its keys once a majority of the masters has stored it. While the
-    /// lease is held, only its holder can write.
+    /// Applies a batch, and returns the new version of its keys once a majority of the masters has
+    /// stored it. While the lease is held, only its holder can write.
     pub async fn write(&self, batch: Batch) -> Result<u64, StateError> {
         let mut sequence = self.sequence.lock().await;
         *sequence += 1;
@@ -114,7 +120,8 @@ impl Namespace {
         Ok(self.call(Kind::Write(write)).await?.version)
     }
 
-    /// Adds, replaces and removes DNS names below the name of a framework. The names last as long as the framework.
+    /// Adds, replaces and removes DNS names below the name of a framework. The names last as long
+    /// as the framework.
     pub async fn publish(
         &self,
         framework: &FrameworkId,

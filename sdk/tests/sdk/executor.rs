@@ -51,8 +51,8 @@ async fn next_launched_task(events: &mut ExecutorEvents) -> String {
     }
 }
 
-/// Sends an update from the executor and has the fake agent answer it with 202. Returns the status that the agent
-/// received.
+/// Sends an update from the executor and has the fake agent answer it with 202. Returns the status
+/// that the agent received.
 async fn update(
     calls: &ExecutorCalls,
     session: &mut Session,
@@ -127,8 +127,8 @@ async fn resubscription_resends_unacknowledged_tasks_and_updates() {
         assert_eq!(Vec::from_iter(tasks), ["b"]);
         let resent = subscribe.unacknowledged_updates.iter().map(|update| &update.status);
         assert_eq!(Vec::from_iter(resent), [&second, &third]);
-        // The agent has not answered SUBSCRIBE yet. The SDK must buffer this update and send it once the executor is
-        // subscribed.
+        // The agent has not answered SUBSCRIBE yet. The SDK must buffer this update and send it
+        // once the executor is subscribed.
         calls
             .update(status("b", TaskState::TaskFinished))
             .await

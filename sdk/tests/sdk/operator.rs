@@ -201,9 +201,9 @@ async fn every_call_to_an_agent_has_a_method() -> Result<(), OperatorError> {
     let calls = recorded.lock().clone();
     let kind = |bytes: &Bytes| agent::Call::decode(bytes.clone()).expect("a call").r#type() as i32;
     let sent_types = BTreeSet::from_iter(calls.iter().map(kind));
-    // Every call type must have been sent, except UNKNOWN (0) and the types in `skipped`. Types 14 to 16 and 21
-    // are older names of the container calls. Types 17 to 19 stream a container's input and output, which the
-    // agent does not support yet.
+    // Every call type must have been sent, except UNKNOWN (0) and the types in `skipped`. Types 14
+    // to 16 and 21 are older names of the container calls. Types 17 to 19 stream a container's
+    // input and output, which the agent does not support yet.
     let skipped = [14, 15, 16, 17, 18, 19, 21];
     let expected_types = (1..64).filter(|number| agent::call::Type::try_from(*number).is_ok());
     let expected_types =

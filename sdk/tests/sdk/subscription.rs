@@ -144,8 +144,8 @@ async fn acknowledges_update_when_next_event_is_requested() {
         session.update("a", TaskState::TaskFinished, Some(2)).await;
         let first = expect_update(events.next().await);
         assert_eq!(first.uuid.as_deref(), Some([1u8; 16].as_slice()));
-        // The SDK must not have acknowledged the first update yet. To prove that, send SUPPRESS and check that it is
-        // the next call that the master receives.
+        // The SDK must not have acknowledged the first update yet. To prove that, send SUPPRESS and
+        // check that it is the next call that the master receives.
         let (suppressed, _) =
             tokio::join!(calls.suppress(Vec::new()), session.expect(call::Type::Suppress));
         suppressed.expect("the call should be accepted");
@@ -165,8 +165,8 @@ async fn acknowledges_update_when_next_event_is_requested() {
             tokio::join!(events.settle(), session.expect(call::Type::Acknowledge));
         settled.expect("the call should be accepted");
         assert_eq!(acknowledged.acknowledge.expect("body").uuid.as_ref(), [2; 16]);
-        // No acknowledgement is pending any more, so a second `settle` must send nothing. To prove that, send REVIVE
-        // and check that it is the next call that the master receives.
+        // No acknowledgement is pending any more, so a second `settle` must send nothing. To prove
+        // that, send REVIVE and check that it is the next call that the master receives.
         events.settle().await.expect("nothing to do");
         let (revived, _) =
             tokio::join!(calls.revive(Vec::new()), session.expect(call::Type::Revive));
@@ -266,8 +266,8 @@ async fn resubscribes_with_same_framework_id() {
         let mut master = FakeMaster::start().await;
         let builder = scheduler(&master.address, transport);
         let (calls, mut events, mut session) = subscribe(&mut master, builder).await;
-        // The connection will break before the SDK acknowledges this update. Losing that acknowledgement is harmless,
-        // because an unacknowledged update is sent again.
+        // The connection will break before the SDK acknowledges this update. Losing that
+        // acknowledgement is harmless, because an unacknowledged update is sent again.
         session.update("a", TaskState::TaskRunning, Some(1)).await;
         expect_update(events.next().await);
 
@@ -370,8 +370,8 @@ async fn dropping_the_events_closes_the_stream() {
         let (calls, events, mut session) = subscribe(&mut master, builder).await;
         drop(events);
         assert!(session.try_next_call().await.is_none());
-        // Dropping `events` stops the SDK's connection in the background. Either error is valid, depending on how far
-        // that has progressed.
+        // Dropping `events` stops the SDK's connection in the background. Either error is valid,
+        // depending on how far that has progressed.
         let error = calls.revive(Vec::new()).await.expect_err("no master is reachable");
         assert!(
             matches!(error, CallError::Ended { .. } | CallError::Disconnected { .. }),
@@ -386,8 +386,8 @@ async fn slow_framework_is_disconnected_and_receives_updates_again() {
         let mut master = FakeMaster::start().await;
         let builder = scheduler(&master.address, transport).event_queue(4);
         let (calls, mut events, mut session) = subscribe(&mut master, builder).await;
-        // Overflow the SDK's event queue: send five updates to a queue of four. The application reads no events
-        // meanwhile, because it waits for the answer to SUPPRESS.
+        // Overflow the SDK's event queue: send five updates to a queue of four. The application
+        // reads no events meanwhile, because it waits for the answer to SUPPRESS.
         let (unanswered, ()) = tokio::join!(calls.suppress(Vec::new()), async {
             session.next_call().await;
             for n in 1..=5 {

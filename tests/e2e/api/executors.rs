@@ -133,13 +133,14 @@ impl TestFramework {
                     Event::Offers(offers) => {
                         for offer in offers {
                             self.agent = Some(offer.agent_id.clone());
-                            // An offer may hold only the resources of the tasks that have just ended.
+                            // An offer may hold only the resources of the tasks that have just
+                            // ended.
                             let has_room = OfferCapacity::of(&offer).scalar("mem") >= 256.0;
                             let operations = self.waiting.pop_front_if(|_| has_room);
                             let operations = operations.map(|build| build(&offer.agent_id));
                             let operations: Vec<_> = operations.into_iter().collect();
-                            // If there is nothing to launch, decline the offer for an hour. The next launch sends
-                            // REVIVE to get offers again.
+                            // If there is nothing to launch, decline the offer for an hour. The
+                            // next launch sends REVIVE to get offers again.
                             let idle = operations.is_empty() && self.waiting.is_empty();
                             let refuse = Duration::from_secs(if idle { 3600 } else { 0 });
                             let refuse = Some(refuse);
@@ -218,8 +219,8 @@ fn containers_of(cluster: &Cluster) -> BTreeSet<String> {
     cluster.container_cgroups().iter().filter_map(name).collect()
 }
 
-/// Returns cluster options that give executors 15 seconds to reregister after an agent restart. Mesos' default is too
-/// short, because pymesos sleeps between its attempts.
+/// Returns cluster options that give executors 15 seconds to reregister after an agent restart.
+/// Mesos' default is too short, because pymesos sleeps between its attempts.
 fn long_reregistration_timeout() -> Options {
     Options {
         agent_flags: vec!["--executor-reregistration-timeout=15secs".to_owned()],

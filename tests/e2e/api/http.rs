@@ -64,7 +64,8 @@ impl HttpResponse {
         body
     }
 
-    /// Reads a body that has a Content-Length. Does not wait for a chunked body, which may be an endless stream.
+    /// Reads a body that has a Content-Length. Does not wait for a chunked body, which may be an
+    /// endless stream.
     pub(crate) fn body(self) -> String {
         String::from_utf8_lossy(&self.sized_body()).into_owned()
     }

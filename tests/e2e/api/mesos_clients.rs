@@ -66,7 +66,8 @@ impl<'a> OldClient<'a> {
         self.call("ACCEPT", "accept", &accept);
     }
 
-    /// Waits until any task reports `state`. Acknowledges every status update that it reads, including the last.
+    /// Waits until any task reports `state`. Acknowledges every status update that it reads,
+    /// including the last.
     fn until(&mut self, state: &str) -> Value {
         loop {
             let event = self.next_of_type("UPDATE");
@@ -156,8 +157,8 @@ fn legacy_client_sees_same_responses_as_from_mesos() {
     );
 }
 
-/// A client that makes a streaming call sends `Accept: application/recordio`. If the call is not supported, the
-/// response must be 501, not an error about that header.
+/// A client that makes a streaming call sends `Accept: application/recordio`. If the call is not
+/// supported, the response must be 501, not an error about that header.
 #[test]
 fn unsupported_call_returns_501_regardless_of_accept_header() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");

@@ -68,7 +68,8 @@ fn weights_and_quotas_survive_master_restart() {
     let (code, message) = call(&cluster, &nested);
     assert_eq!((code, message.contains("sub-roles of 'eng'")), (400, true), "{message}");
 
-    // Kill the master right after its responses, to check that it had already persisted the accepted changes.
+    // Kill the master right after its responses, to check that it had already persisted the
+    // accepted changes.
     cluster.kill_master().expect("the master should be killed");
     cluster.start_master().expect("the master should restart");
     assert_eq!(
@@ -165,8 +166,8 @@ async fn maintenance_takes_machine_down_and_up() {
     assert!(cluster.container_cgroups().is_empty(), "the agent's tasks should have been killed");
     assert_eq!(mezzo_json(&cluster, &["maintenance", "status"])[0]["mode"], "down");
 
-    // While its machine is down for maintenance, the agent is refused and keeps retrying. It joins once the maintenance
-    // ends.
+    // While its machine is down for maintenance, the agent is refused and keeps retrying. It joins
+    // once the maintenance ends.
     cluster.start_agent_alone().expect("the agent should start");
     cluster
         .wait("the agent to be refused", |cluster| {
@@ -206,8 +207,8 @@ fn master_reports_flags_and_raises_log_level_temporarily() {
     call_ok(&cluster, &set_level_call(1, 3_600_000_000_000));
     assert_eq!(level(&cluster), 1);
     assert!(cluster.logs().contains("changed the log verbosity"), "{}", cluster.logs());
-    // Level 1 was set for an hour. This call replaces it with level 2 for 1 ms, after which the level must return to 0,
-    // not to 1.
+    // Level 1 was set for an hour. This call replaces it with level 2 for 1 ms, after which the
+    // level must return to 0, not to 1.
     call_ok(&cluster, &set_level_call(2, 1_000_000));
     let mut cluster = cluster;
     cluster

@@ -77,8 +77,8 @@ fn master_answers_read_calls_in_json_and_protobuf() {
         let response = call(address, json!({"type": name})).json();
         assert_eq!(response["type"], name);
         assert!(response[field].is_object(), "{name}: {response}");
-        // Repeat the call in protobuf. Compare only the response's type, because the cluster's state may have changed
-        // since the JSON call.
+        // Repeat the call in protobuf. Compare only the response's type, because the cluster's
+        // state may have changed since the JSON call.
         let protobuf = call_protobuf(address, kind);
         assert_eq!(protobuf.r#type().as_str_name(), name);
     }
@@ -333,7 +333,7 @@ fn subscriber_limit_disconnects_oldest() {
     let mut first = subscribe();
     assert!(String::from_utf8_lossy(&first.chunk()).contains("HEARTBEAT"));
     let _second = subscribe();
-    // The second subscriber exceeds the limit of one, so the master closes the first stream. No events are pending, so
-    // the next chunk is the empty final chunk.
+    // The second subscriber exceeds the limit of one, so the master closes the first stream. No
+    // events are pending, so the next chunk is the empty final chunk.
     assert!(first.chunk().is_empty(), "the first stream should have ended");
 }

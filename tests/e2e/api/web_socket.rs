@@ -174,7 +174,8 @@ fn socket_enforces_limits_and_outlives_header_timeout() -> Result<()> {
         hostile.send(&garbage).ok();
         hostile.until_closed()?;
     }
-    // Three heartbeats take longer than the 10 s that a client has for the headers of an HTTP request.
+    // Three heartbeats take longer than the 10 s that a client has for the headers of an HTTP
+    // request.
     for _ in 0..3 {
         while tab.receive()?["type"] != "heartbeat" {}
     }

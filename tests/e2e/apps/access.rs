@@ -11,7 +11,8 @@ use serde_json::json;
 use super::{Fixture, items, sleeper, text, wait, with};
 use crate::images::succeeded;
 
-/// A cluster with certificates and ACLs. `ann` owns `/shop`, and `ops` everything; `guest` has only a password.
+/// A cluster with certificates and ACLs. `ann` owns `/shop`, and `ops` everything; `guest` has only
+/// a password.
 struct Secured {
     standby: Marathon,
     leader: Marathon,
@@ -155,7 +156,8 @@ fn caller_sees_and_changes_only_own_group() {
         assert!(lines.next().is_some_and(|status| status.contains("200")));
         (curl, lines)
     });
-    // One instance runs, and the other instance keeps the app in the queue and its deployment running.
+    // One instance runs, and the other instance keeps the app in the queue and its deployment
+    // running.
     let vault = with(sleeper("/bank/vault", 2), json!({ "constraints": [["hostname", "UNIQUE"]] }));
     let created = secured.expect(201, "ops", "POST", "/v2/apps", &vault);
     let task = wait("the task", || {

@@ -1,4 +1,5 @@
-//! External volumes with `rclone serve docker`. Each agent has its own plugin, and a directory stands in for the storage.
+//! External volumes with `rclone serve docker`. Each agent has its own plugin, and a directory
+//! stands in for the storage.
 
 use std::fs;
 use std::os::unix::net::UnixStream;

@@ -47,7 +47,8 @@ fn scale(copy: &Marathon, instances: usize) {
     });
 }
 
-/// Waits for the deployment, and checks that the agent has never run other tasks than the `count` instances of `/web`.
+/// Waits for the deployment, and checks that the agent has never run other tasks than the `count`
+/// instances of `/web`.
 fn assert_none_lost_or_doubled(fixture: &Fixture, count: usize) {
     wait("the deployment", || {
         (fixture.marathon.request("GET", "/v2/deployments", &Value::Null).ok()?.json() == json!([]))

@@ -72,7 +72,8 @@ fn full_leader_hands_over_and_full_cluster_stays_readable() -> Result<()> {
 
     let load = Load::start(&fixture.marathon, "/");
     disks[successor].fill()?;
-    // The core executes this request before the scheduler knows of the disk. It must leave no trace.
+    // The core executes this request before the scheduler knows of the disk. It must leave no
+    // trace.
     let refusal = fixture.expect(503, "POST", "/v2/apps", &sleeper("/unstored", 1));
     assert!(refusal.body.contains("the file system of"), "{refusal:?}");
     wait_for_output(&fixture, &["app", "explain", "/web"], CAUSE);

@@ -46,7 +46,8 @@ impl Resolver {
     }
 }
 
-/// Returns an app that counts its starts in a persistent volume, and answers with an `x` for each start.
+/// Returns an app that counts its starts in a persistent volume, and answers with an `x` for each
+/// start.
 pub(super) fn resident_app() -> Value {
     let volume = json!({ "containerPath": "data", "mode": "RW", "persistent": { "size": 32 } });
     let fields = json!({
@@ -217,7 +218,8 @@ fn resident_app_keeps_its_volume_until_it_is_wiped() {
     wait("the reservations to end", || (!has_reservations()).then_some(()));
 }
 
-/// Two entries precede the launch: the instance and its placement. Two entries follow: TASK_RUNNING and the DNS name.
+/// Two entries precede the launch: the instance and its placement. Two entries follow: TASK_RUNNING
+/// and the DNS name.
 #[test]
 fn replacement_shares_log_entries_with_failed_task() {
     let fixture = Fixture::start();

@@ -17,7 +17,8 @@ use crate::images::{assert_failed, succeeded};
 const OWNER: u32 = 65534;
 const STRANGER: u32 = 1;
 
-/// A home directory with the programs, because other users may be unable to reach the build directory.
+/// A home directory with the programs, because other users may be unable to reach the build
+/// directory.
 struct Home(TempDir);
 
 impl Home {

@@ -6,7 +6,8 @@ use serde_json::json;
 use super::traffic::{Load, routed_app};
 use super::{Fixture, routed, wait, web_server, with};
 
-/// A server that needs time to stop. It answers with the starts and clean stops that its volume has seen.
+/// A server that needs time to stop. It answers with the starts and clean stops that its volume has
+/// seen.
 const DATABASE: &str = r#"
     trap 'sleep 1; echo stopped >>data/index.html; exit' TERM
     echo started >>data/index.html

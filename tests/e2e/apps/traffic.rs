@@ -19,7 +19,8 @@ pub(super) fn routed_app(instances: u32, text: &str) -> Value {
     with(web_server("/web", instances, text), json!({ "mezzo": { "routes": [HOST] } }))
 }
 
-/// Like [`routed_app`], but an instance exits when `directory` has a file that is named after its task.
+/// Like [`routed_app`], but an instance exits when `directory` has a file that is named after its
+/// task.
 pub(super) fn mortal_app(instances: u32, directory: &Path) -> Value {
     let file = directory.join("$MESOS_TASK_ID");
     let command = format!("({WEB_SERVER}) & until [ -e {} ]; do sleep 0.2; done", file.display());

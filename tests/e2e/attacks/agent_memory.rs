@@ -11,13 +11,14 @@ use mezzo_tests_harness::{Cluster, Options, scaled_timeout};
 use crate::framework::scalar;
 
 const LAUNCHES: usize = 160;
-/// Number of launches per ACCEPT: the most that the master accepts in one call with tasks of this size.
+/// Number of launches per ACCEPT: the most that the master accepts in one call with tasks of this
+/// size.
 const LAUNCHES_PER_CALL: usize = 8;
 const DATA_BYTES: usize = 2_800_000;
 const CPUS: f64 = 0.01;
 const MEM: f64 = 1.0;
-/// Maximum peak memory that the test allows the agent, in KiB. It includes the roughly 100 MiB of tasks that the agent
-/// may queue for one framework.
+/// Maximum peak memory that the test allows the agent, in KiB. It includes the roughly 100 MiB of
+/// tasks that the agent may queue for one framework.
 const PEAK_KIB_MAX: u64 = 512 << 10;
 
 /// Builds a task for an executor that never subscribes.
@@ -41,8 +42,8 @@ fn task(number: usize, agent: &v1::AgentId) -> v1::TaskInfo {
     }
 }
 
-/// Returns the number of tasks that fit in an offer. An offer may be small, because it may hold only the resources that
-/// a few rejected tasks have just freed.
+/// Returns the number of tasks that fit in an offer. An offer may be small, because it may hold
+/// only the resources that a few rejected tasks have just freed.
 fn tasks_that_fit(offer: &v1::Offer) -> usize {
     let amount = |name: &str| -> f64 {
         let matching = offer.resources.iter().filter(|resource| resource.name == name);
@@ -73,7 +74,8 @@ async fn agent_limits_memory_of_tasks_queued_for_executor() {
     let mut launched = 0;
     let mut refused = BTreeSet::new();
     let attack = async {
-        // The agent queues about 100 MB of tasks, which is fewer than 40 tasks. It must reject all the other tasks.
+        // The agent queues about 100 MB of tasks, which is fewer than 40 tasks. It must reject all
+        // the other tasks.
         while launched < LAUNCHES || refused.len() < LAUNCHES - 40 {
             match events.next().await.expect("the subscription should stay open") {
                 Event::Offers(offers) if launched < LAUNCHES => {

@@ -1,4 +1,5 @@
-//! A task keeps the agent's disk full. The agent must stay up, start again, and kill that task on request.
+//! A task keeps the agent's disk full. The agent must stay up, start again, and kill that task on
+//! request.
 
 use std::path::Path;
 
@@ -11,7 +12,8 @@ use crate::disks::faults::{
 };
 use crate::framework::{Probe, task};
 
-/// A cluster with a harmless task `runs`, and a task `fills` that takes all space on the agent's disk.
+/// A cluster with a harmless task `runs`, and a task `fills` that takes all space on the agent's
+/// disk.
 struct Attack {
     cluster: Cluster,
     probe: Probe,
@@ -26,14 +28,16 @@ impl Attack {
             Cluster::prepare(Options::default()).expect("the cluster should be set up");
         let disk = Disk::mount(&cluster.agent_work_dir(), SMALL_DISK_MIB)
             .expect("the test disk should mount");
-        // Without a reserve the task is not evicted, like a task that fills the disk through a host path.
+        // Without a reserve the task is not evicted, like a task that fills the disk through a host
+        // path.
         cluster.set_agent_flags(&["--disk-watch-interval", "100ms", "--disk-reserve=0"]);
         cluster.start_master().expect("the master should start");
         cluster.start_agent().expect("the agent should start");
         let mut probe = Probe::connect(&cluster).await;
         probe.launch(task("runs").shell(script_until_go_file(&cluster)));
         probe.until_running("runs").await;
-        // The kernel charges the task for its cached files, which exceed the default memory of a test task.
+        // The kernel charges the task for its cached files, which exceed the default memory of a
+        // test task.
         probe.launch(attacker.mem(256.0));
         let status = probe.until_state("fills", TaskState::TaskRunning).await;
         let init_pid = status.container_status.and_then(|status| status.executor_pid);
@@ -47,7 +51,8 @@ impl Attack {
         self.probe.until_seen(&format!("{path} to show {text}"), shows).await;
     }
 
-    /// Restarts both daemons on the full disk and kills the attacker. The agent must then recover without help.
+    /// Restarts both daemons on the full disk and kills the attacker. The agent must then recover
+    /// without help.
     async fn restart_and_kill(&mut self) {
         self.cluster.kill_agent().expect("the agent should be killed");
         self.cluster.start_agent_alone().expect("the agent should start although its disk is full");
@@ -70,8 +75,9 @@ impl Attack {
     }
 }
 
-/// The attack: a task takes all inodes, which RocksDB needs to open the agent's store and the image store. The files are
-/// in the task's image, so the agent must remove them although it cannot open the image store.
+/// The attack: a task takes all inodes, which RocksDB needs to open the agent's store and the image
+/// store. The files are in the task's image, so the agent must remove them although it cannot open
+/// the image store.
 #[tokio::test]
 async fn agent_starts_without_free_inodes() {
     let registry = Registry::start().expect("the registry should start");
@@ -87,8 +93,8 @@ async fn agent_starts_without_free_inodes() {
     assert!(logs.contains("opened the store read-only"), "{logs}");
 }
 
-/// A new agent cannot store the id that it receives. It must not write that id to its runtime directory either, or its
-/// next start would fail because the two disagree.
+/// A new agent cannot store the id that it receives. It must not write that id to its runtime
+/// directory either, or its next start would fail because the two disagree.
 #[test]
 fn new_agent_restarts_after_it_registered_on_a_full_disk() -> anyhow::Result<()> {
     let mut cluster = Cluster::prepare(Options::default())?;

@@ -5,7 +5,8 @@ use mezzo_tests_harness::{Cluster, Options};
 
 use crate::framework::{Probe, task};
 
-/// Python script with the named escape attempts. An attempt succeeds if its expression is true and raises no exception.
+/// Python script with the named escape attempts. An attempt succeeds if its expression is true and
+/// raises no exception.
 const ATTEMPTS: &str = r#"
 import ctypes, glob, mmap, os, socket, subprocess, sys, time
 work, run, agent, other = sys.argv[1], sys.argv[2], int(sys.argv[3]), sys.argv[4]
@@ -132,7 +133,8 @@ async fn task_cannot_escape_container() {
     }
 }
 
-/// Capabilities that allow taking over a machine: `SYS_MODULE`, `SYS_RAWIO`, `SYS_BOOT` and `SYS_TIME`.
+/// Capabilities that allow taking over a machine: `SYS_MODULE`, `SYS_RAWIO`, `SYS_BOOT` and
+/// `SYS_TIME`.
 const FORBIDDEN_CAPABILITIES: [u32; 4] = [16, 17, 22, 25];
 
 #[tokio::test]

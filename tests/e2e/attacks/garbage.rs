@@ -1,4 +1,5 @@
-//! Peers that send garbage, too much, too little or nothing. They must get an error without affecting other clients.
+//! Peers that send garbage, too much, too little or nothing. They must get an error without
+//! affecting other clients.
 
 mod descriptors;
 mod grpc;
@@ -20,7 +21,8 @@ use mezzo_tests_harness::{Cluster, Daemon, eventually, retry};
 
 use crate::framework::Probe;
 
-/// How long a test waits for a daemon to close a connection. Must exceed the daemon's timeouts that these tests trigger.
+/// How long a test waits for a daemon to close a connection. Must exceed the daemon's timeouts that
+/// these tests trigger.
 const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The resource usage of a daemon.
@@ -120,8 +122,8 @@ fn connect(address: &str) -> TcpStream {
     stream
 }
 
-/// Sends `bytes`, shuts down the write side if `shutdown_write` is set, and reads until the connection
-/// closes.
+/// Sends `bytes`, shuts down the write side if `shutdown_write` is set, and reads until the
+/// connection closes.
 fn exchange(address: &str, bytes: &[u8], shutdown_write: bool) -> Vec<u8> {
     let mut stream = connect(address);
     // The daemon may close the connection before all bytes are sent.

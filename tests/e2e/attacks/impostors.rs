@@ -17,9 +17,10 @@ use crate::security::access::Keys;
 
 const NOBODY: u32 = 65_534;
 
-/// Python script, run as `bind.py FILE PORT…`. It tries to bind each port over TCP and UDP on several addresses, and
-/// exits with 1 unless every attempt fails with EPERM. It repeats this forever and appends a byte to FILE after each
-/// round. If the argument FILE is the empty string, it runs only one round.
+/// Python script, run as `bind.py FILE PORT…`. It tries to bind each port over TCP and UDP on
+/// several addresses, and exits with 1 unless every attempt fails with EPERM. It repeats this
+/// forever and appends a byte to FILE after each round. If the argument FILE is the empty string,
+/// it runs only one round.
 const BIND: &str = "
 import errno, itertools, socket, sys
 V4, V6 = socket.AF_INET, socket.AF_INET6
@@ -48,8 +49,8 @@ fn text(output: &Output) -> String {
     String::from_utf8_lossy(&[output.stdout.as_slice(), &output.stderr].concat()).into_owned()
 }
 
-/// Builds a `mezzo` command for the user `nobody`. It runs a copy of the binary, because that user may not have access
-/// to the build directory.
+/// Builds a `mezzo` command for the user `nobody`. It runs a copy of the binary, because that user
+/// may not have access to the build directory.
 fn as_nobody(cluster: &Cluster, arguments: &[&str]) -> Command {
     let program = cluster.directory().join("mezzo");
     if !program.exists() {
@@ -95,8 +96,8 @@ async fn tasks_cannot_bind_the_ports_of_restarting_daemons() {
     let ports = [port_of(cluster.address()), port_of(cluster.agent_address())];
     let file = attempts.display().to_string();
     let command = ["python3", &script, &file, ports[0], ports[1]].map(str::to_owned);
-    // Health checks run in the task's cgroup, so they must be denied the same ports as the task. Run the port-binding
-    // script as a health check too.
+    // Health checks run in the task's cgroup, so they must be denied the same ports as the task.
+    // Run the port-binding script as a health check too.
     let check = format!("python3 {script} '' {} {}", ports[0], ports[1]);
     let check =
         HealthCheck::shell(check).delay(Duration::ZERO).interval(Duration::from_millis(100));
@@ -142,8 +143,8 @@ fn master_of_nobody(cluster: &Cluster) -> (KillOnDrop, String) {
     (master, address)
 }
 
-/// Python script that poses as a master. It prints its port, then the number of bytes that each client sends
-/// unprompted.
+/// Python script that poses as a master. It prints its port, then the number of bytes that each
+/// client sends unprompted.
 const LISTEN: &str = "
 import socket, sys
 server = socket.create_server(('127.0.0.1', int(sys.argv[1])))
@@ -156,7 +157,8 @@ while True:
 fn listen(port: &str) -> (KillOnDrop, impl Iterator<Item = String>) {
     let mut impostor = Command::new("setpriv");
     impostor.args(["--reuid=nobody", "--regid=nogroup", "--clear-groups", "python3", "-c", LISTEN]);
-    // Use the system's Python, because the user `nobody` cannot run a Python installed in root's home directory.
+    // Use the system's Python, because the user `nobody` cannot run a Python installed in root's
+    // home directory.
     impostor.arg(port).env("PATH", "/usr/bin:/bin").stdout(Stdio::piped());
     let mut impostor = KillOnDrop(impostor.spawn().expect("the process should start"));
     let lines =
@@ -164,8 +166,8 @@ fn listen(port: &str) -> (KillOnDrop, impl Iterator<Item = String>) {
     (impostor, lines.map(|line| line.expect("the line should be readable")))
 }
 
-/// A local impostor listens on the port of a dead master. The other masters must send it nothing, because it could use
-/// their credentials to act as a master.
+/// A local impostor listens on the port of a dead master. The other masters must send it nothing,
+/// because it could use their credentials to act as a master.
 #[test]
 fn masters_send_nothing_to_local_impostor_on_peer_port() {
     let keys = Keys::new();
@@ -203,7 +205,8 @@ fn agent_accepts_local_master_of_trusted_users_only() {
         0.0
     );
 
-    // Tell the agent which user runs the master, as the Debian package does for its dedicated master user.
+    // Tell the agent which user runs the master, as the Debian package does for its dedicated
+    // master user.
     cluster.kill_agent().expect("the agent should be killed");
     cluster.set_agent_flags(&["--master-user=nobody"]);
     cluster.start_agent().expect("the agent should register");
@@ -238,8 +241,8 @@ async fn clients_do_not_send_credentials_to_local_impostor() {
     let refused = Master::connect_as(identity, Transport::Http, &address).await;
     assert!(matches!(refused, Err(ConnectError::Untrusted { .. })), "{refused:?}");
     assert_eq!(next_line(), "0");
-    // The fake master runs as the user `nobody`. Once the client is configured to trust that user, it sends its
-    // request.
+    // The fake master runs as the user `nobody`. Once the client is configured to trust that user,
+    // it sends its request.
     let output = run_ps("nobody");
     assert!(!output.contains("runs as user") && next_line() != "0", "{output}");
 }
@@ -256,7 +259,8 @@ fn only_root_and_the_user_of_the_master_take_backups() {
     assert!(message.contains("only root and the master's own user may take a backup"), "{message}");
     assert!(message.contains("the caller is user 65534"), "{message}");
 
-    // Joining is refused too: a master that joins would get the same data as a backup, and could become leader.
+    // Joining is refused too: a master that joins would get the same data as a backup, and could
+    // become leader.
     let join = ["master", "join", cluster.address(), "--port", "0", "--work-dir", &dir];
     let output = as_nobody(&cluster, &join).output().expect("the command should run");
     let message = text(&output);
@@ -279,7 +283,8 @@ async fn agent_returns_to_the_right_master_after_an_impostor() {
     probe.launch(task("t").shell("exec sleep 1000"));
     probe.until_running("t").await;
 
-    // Use a master restored from a backup as the impostor, because it leads with a higher term than the real master.
+    // Use a master restored from a backup as the impostor, because it leads with a higher term than
+    // the real master.
     let backup = cluster.directory().join("backup").display().to_string();
     let master_dir = cluster.master_work_dir();
     let saved_dir = master_dir.with_file_name("right");
@@ -328,8 +333,8 @@ async fn agent_returns_to_the_right_master_after_an_impostor() {
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
 }
 
-/// Python script that tries to bind a port with every combination of address, `SO_REUSEADDR` and `SO_REUSEPORT`. It
-/// prints each outcome.
+/// Python script that tries to bind a port with every combination of address, `SO_REUSEADDR` and
+/// `SO_REUSEPORT`. It prints each outcome.
 const TAKE_PORT: &str = r#"
 import errno, itertools, os, socket, sys
 from encodings import idna
@@ -354,11 +359,13 @@ fn local_user_cannot_take_the_port_of_a_restarting_agent() {
         let output = std::process::Command::new("python3").args(["-c", TAKE_PORT, port]).output();
         assert_eq!(text(&output.expect("Python should run")).trim(), ["EADDRINUSE"; 8].join("\n"));
     };
-    // No other process may bind the agent's port, even while the agent is down. The second iteration repeats the check
-    // for a restarted agent, which took over the port from its predecessor.
+    // No other process may bind the agent's port, even while the agent is down. The second
+    // iteration repeats the check for a restarted agent, which took over the port from its
+    // predecessor.
     for _ in 0..2 {
-        // `mezzo run` reads the task's output from the agent, which leaves connections in TIME_WAIT on the agent's
-        // port. The test needs those, because the kernel applies different `bind` rules to such a port.
+        // `mezzo run` reads the task's output from the agent, which leaves connections in TIME_WAIT
+        // on the agent's port. The test needs those, because the kernel applies different `bind`
+        // rules to such a port.
         let run = cluster.mezzo(&["run", "--", "echo", "hello"]).expect("mezzo should run");
         assert!(run.status.success(), "{}", text(&run));
         attack();

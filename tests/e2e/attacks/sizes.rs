@@ -1,4 +1,5 @@
-//! Requests that are too large for the replicated log, and clients that leave large frameworks behind.
+//! Requests that are too large for the replicated log, and clients that leave large frameworks
+//! behind.
 
 use mezzo_tests_harness::{Cluster, Options};
 
@@ -51,7 +52,8 @@ fn lists_disconnected_frameworks_of_maximum_size() {
 /// Subscribes and disconnects `subscribed` frameworks, of which the master must list `kept`.
 fn check_list_of_large_frameworks(subscribed: usize, kept: usize) {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
-    // Use a framework name of nearly the maximum size, to make the master's list of frameworks as large as possible.
+    // Use a framework name of nearly the maximum size, to make the master's list of frameworks as
+    // large as possible.
     let name = "n".repeat(65_000);
     for _ in 0..subscribed {
         let body = subscribe_body(&name, 31_536_000);

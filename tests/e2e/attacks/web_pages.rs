@@ -1,4 +1,5 @@
-//! Attacks by web pages, carried out by a real Chromium: DNS rebinding, and requests that any site can send.
+//! Attacks by web pages, carried out by a real Chromium: DNS rebinding, and requests that any site
+//! can send.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -18,7 +19,8 @@ const PAGE: &str = include_str!("web_pages.html");
 /// Timeout for the browser on a busy machine, in seconds.
 const BROWSER_TIMEOUT_S: u64 = 120;
 
-/// A received HTTP request: its request line and headers, and the connection from which its body can be read.
+/// A received HTTP request: its request line and headers, and the connection from which its body
+/// can be read.
 struct HttpRequest {
     head: String,
     reader: BufReader<TcpStream>,
@@ -67,8 +69,8 @@ fn listen(
     address
 }
 
-/// Starts the attacker's site, which serves the page and proxies all other requests to `target`. The browser sees page
-/// and daemon as one origin, as after DNS rebinding.
+/// Starts the attacker's site, which serves the page and proxies all other requests to `target`.
+/// The browser sees page and daemon as one origin, as after DNS rebinding.
 fn rebinding_site(page: String, target: String) -> SocketAddr {
     listen(move |mut http_request| {
         if http_request.head.starts_with("GET /page ") {
@@ -143,8 +145,8 @@ fn visit(cluster: &Cluster, host: &str, victim: &str) -> (Browser, Value) {
     (browser, serde_json::from_str(&report).expect("the JSON should parse"))
 }
 
-/// Subscribes the framework that the attack page tries to tear down. The framework suppresses offers. Returns its event
-/// stream and its id.
+/// Subscribes the framework that the attack page tries to tear down. The framework suppresses
+/// offers. Returns its event stream and its id.
 fn subscribe_victim(cluster: &Cluster) -> (HttpResponse, String) {
     let subscribe = json!({ "type": "SUBSCRIBE", "subscribe": {
         "framework_info": { "user": "root", "name": "victim", "roles": ["*"],
@@ -196,8 +198,8 @@ fn web_pages_of_other_sites_cannot_control_a_cluster() {
     );
     drop(browser);
 
-    // Control case: the same attack page succeeds under an allowed host name. This shows that the check of the `Host`
-    // header stopped the attack above.
+    // Control case: the same attack page succeeds under an allowed host name. This shows that the
+    // check of the `Host` header stopped the attack above.
     drop(stream);
     let (browser, report) = visit(&cluster, "localhost", "none");
     assert_eq!(

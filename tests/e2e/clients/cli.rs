@@ -136,7 +136,8 @@ fn master_with_credentials_needs_zookeeper_password_or_tls() {
 fn daemons_refuse_public_address_without_insecure_flag() {
     for daemon in ["master", "agent"] {
         let mut mezzo = Command::new(binary("mezzo").expect("the binary should be built"));
-        // Pass an invalid work directory, so that the daemon exits even if the address check is broken.
+        // Pass an invalid work directory, so that the daemon exits even if the address check is
+        // broken.
         mezzo.args([daemon, "--ip=0.0.0.0", "--work-dir=/dev/null"]);
         let output = output(&mut mezzo).expect("the command should run");
         let error = text(&output.stderr);

@@ -112,8 +112,8 @@ fn dev_recovers_tasks_after_forced_exit() {
     assert!(end_of(&mut dev).expect("the process should exit").success());
 
     let (mut dev, address) = start();
-    // The restarted `mezzo dev` may report that it is ready before its agent has re-registered. So poll until the
-    // master lists the task again.
+    // The restarted `mezzo dev` may report that it is ready before its agent has re-registered. So
+    // poll until the master lists the task again.
     eventually("the task", || run(&address, &["ps"]).contains("stubborn").then_some(()))
         .expect("the master should list the task");
     // A closed stderr must not stop `mezzo dev`.
@@ -123,8 +123,8 @@ fn dev_recovers_tasks_after_forced_exit() {
     assert!(end_of(&mut dev).expect("the process should exit").success());
 }
 
-/// A client can connect with the environment variables that `mezzo dev --tls` prints. A client without a certificate is
-/// rejected.
+/// A client can connect with the environment variables that `mezzo dev --tls` prints. A client
+/// without a certificate is rejected.
 #[test]
 fn dev_with_tls_requires_client_certificate() {
     let directory = tempfile::Builder::new()

@@ -73,7 +73,8 @@ fn cli_shows_why_task_failed() {
 
     let script = "echo why it failed >&2; exit 4";
     let run = ["run", "--detach", "--name=loud", "--", "sh", "-c", script];
-    // Ignore the exit status of `mezzo run --detach`: it may fail if the task ends before it is seen running.
+    // Ignore the exit status of `mezzo run --detach`: it may fail if the task ends before it is
+    // seen running.
     cluster.mezzo(&run).expect("mezzo should run");
     wait_for_output(&mut cluster, &["logs", "loud"], "why it failed");
     wait_for_output(&mut cluster, &["ps", "--all"], "exit 4");
@@ -94,7 +95,8 @@ fn task_names_are_unique_among_live_tasks() {
     }
 }
 
-/// The drain must complete although a detached task has no scheduler to acknowledge its terminal update.
+/// The drain must complete although a detached task has no scheduler to acknowledge its terminal
+/// update.
 #[test]
 fn drains_and_reactivates_agent_with_detached_tasks() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");

@@ -33,8 +33,9 @@ fn hello_runs_its_five_tasks() {
     }
 }
 
-/// Kills and restarts a framework. It must find its running task, and launch a replacement only after that task ends.
-/// `service` builds the framework's command from the master's address and a state file.
+/// Kills and restarts a framework. It must find its running task, and launch a replacement only
+/// after that task ends. `service` builds the framework's command from the master's address and a
+/// state file.
 pub(crate) fn keeps_one_task_running(service: impl Fn(&str, &Path) -> Command) {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let file = cluster.directory().join("service");
@@ -46,8 +47,9 @@ pub(crate) fn keeps_one_task_running(service: impl Fn(&str, &Path) -> Command) {
             .spawn()
             .expect("the process should start")
     };
-    // Reads the first status update that the example framework prints. Returns the task id and the stdout reader. The
-    // caller must keep the reader, because the framework exits if its stdout is closed.
+    // Reads the first status update that the example framework prints. Returns the task id and the
+    // stdout reader. The caller must keep the reader, because the framework exits if its stdout is
+    // closed.
     let read_first_update = |service: &mut Child| {
         let mut output = BufReader::new(service.stdout.take().expect("the output should be piped"));
         let mut line = String::new();
@@ -153,8 +155,8 @@ async fn all_transports_return_same_responses() {
         responses.push((tasks, executors, error.to_string()));
     }
     assert_eq!(responses[0], responses[1]);
-    // `responses[2]` arrived as JSON, which fills in the defaults of unset fields. Convert the protobuf response
-    // to JSON and back, so that it has those defaults too.
+    // `responses[2]` arrived as JSON, which fills in the defaults of unset fields. Convert the
+    // protobuf response to JSON and back, so that it has those defaults too.
     let (tasks, executors, error) = &responses[0];
     let tasks = json::from_slice(&json::to_vec(tasks)).expect("the JSON should round-trip");
     let executors = json::from_slice(&json::to_vec(executors)).expect("the JSON should round-trip");

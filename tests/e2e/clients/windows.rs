@@ -1,4 +1,5 @@
-//! The suite `client`: runs every command of the client for Windows under Wine, against a secure cluster.
+//! The suite `client`: runs every command of the client for Windows under Wine, against a secure
+//! cluster.
 
 mod laptop;
 

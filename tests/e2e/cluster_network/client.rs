@@ -1,4 +1,5 @@
-//! A task that serves a shell on a port of its machine. Unlike `mezzo exec`, the shell needs no daemon.
+//! A task that serves a shell on a port of its machine. Unlike `mezzo exec`, the shell needs no
+//! daemon.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddrV4, TcpStream};

@@ -88,7 +88,8 @@ impl Testbed {
         [&mut self.cluster.first].into_iter().chain(&mut self.agents)
     }
 
-    /// Runs a `mezzo` command as the developer, and returns its stdout. Spaces separate the arguments.
+    /// Runs a `mezzo` command as the developer, and returns its stdout. Spaces separate the
+    /// arguments.
     pub(super) fn run(&self, line: &str) -> Result<String> {
         self.run_with_command(line, &[])
     }
@@ -130,7 +131,8 @@ impl Testbed {
         )
     }
 
-    /// Starts a client in the group of `role`. Without an image in `flags`, it has the programs of the host.
+    /// Starts a client in the group of `role`. Without an image in `flags`, it has the programs of
+    /// the host.
     pub(super) fn client(&mut self, role: &str, agent: usize, flags: &str) -> Result<Client> {
         self.client_count += 1;
         let name = format!("client{}", self.client_count);

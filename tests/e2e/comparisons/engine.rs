@@ -19,7 +19,8 @@ pub(crate) fn build_image(name: &str) -> String {
     format!("oci:{IMAGES}/{name}")
 }
 
-/// Runs `scenario` with the image `name` on both engines. Returns its result, which must be the same on both.
+/// Runs `scenario` with the image `name` on both engines. Returns its result, which must be the
+/// same on both.
 pub(super) fn compare<T: Debug + PartialEq>(name: &str, scenario: impl Fn(&Engine<'_>) -> T) -> T {
     let reference = build_image(name);
     let run = |backend: Backend<'_>, image: String| {
@@ -29,7 +30,8 @@ pub(super) fn compare<T: Debug + PartialEq>(name: &str, scenario: impl Fn(&Engin
     };
 
     let podman = Podman::new().expect("Podman should get a directory");
-    // Use a relative path, because Podman names the image after the path, and refuses capital letters.
+    // Use a relative path, because Podman names the image after the path, and refuses capital
+    // letters.
     let id = stdout_of(podman.command().current_dir(IMAGES).args([
         "pull",
         "--quiet",
@@ -50,7 +52,8 @@ enum Backend<'a> {
     Podman(&'a Podman),
 }
 
-/// Mezzo or Podman. Each container gets one CPU and 300 MiB. Options are those of `docker run`, without the dashes.
+/// Mezzo or Podman. Each container gets one CPU and 300 MiB. Options are those of `docker run`,
+/// without the dashes.
 pub(super) struct Engine<'a> {
     backend: Backend<'a>,
     image: String,
@@ -90,7 +93,8 @@ impl Engine<'_> {
             .expect("the server should answer")
     }
 
-    /// Stops a container, which must exit with code 0. Returns how often its output contains each of `messages`.
+    /// Stops a container, which must exit with code 0. Returns how often its output contains each
+    /// of `messages`.
     pub(super) fn stop(
         &self,
         Container { name, client }: Container,

@@ -1,7 +1,8 @@
 //! Compares our reading of the files in `files` with that of Docker Compose.
 //!
-//! `docker-compose config` resolves variables, anchors, files of variables and short notations. Its output must translate
-//! into the same definitions as the original. The main fields are also compared directly.
+//! `docker-compose config` resolves variables, anchors, files of variables and short notations. Its
+//! output must translate into the same definitions as the original. The main fields are also
+//! compared directly.
 
 use std::fs;
 use std::path::Path;

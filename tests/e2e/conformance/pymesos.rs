@@ -1,7 +1,8 @@
 //! Tests with pymesos, an unmodified third-party Mesos client from PyPI.
 //!
-//! The PyPI package lacks the examples of its repository. The scripts in `pymesos/` cover those examples and more,
-//! using all its drivers. Their traffic with the daemons is recorded and compared with transcripts.
+//! The PyPI package lacks the examples of its repository. The scripts in `pymesos/` cover those
+//! examples and more, using all its drivers. Their traffic with the daemons is recorded and
+//! compared with transcripts.
 
 use std::path::PathBuf;
 use std::process::Command;

@@ -1,11 +1,11 @@
 //! Checks that the records stored by earlier releases keep their meaning.
 //!
-//! `records/` has one file of test cases for each `.proto` file of `mezzo.storage.v1`. A case has three lines: the
-//! message's name, the message in protobuf text format, and its encoding in hex. Never change or remove a case, because
-//! existing disks contain such bytes.
+//! `records/` has one file of test cases for each `.proto` file of `mezzo.storage.v1`. A case has
+//! three lines: the message's name, the message in protobuf text format, and its encoding in hex.
+//! Never change or remove a case, because existing disks contain such bytes.
 //!
-//! The test fails if no case covers a new message, field, command or enum value. `MEZZO_RECORD=1` adds the missing
-//! cases and leaves existing cases unchanged.
+//! The test fails if no case covers a new message, field, command or enum value. `MEZZO_RECORD=1`
+//! adds the missing cases and leaves existing cases unchanged.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt::Write as _;
@@ -24,7 +24,8 @@ const PACKAGE: &str = "mezzo.storage.v1";
 
 macro_rules! records {
     ($($name:ident)*) => {
-        /// Decodes and re-encodes a record as the daemons do. Returns `None` if the message is not listed here.
+        /// Decodes and re-encodes a record as the daemons do. Returns `None` if the message is not
+        /// listed here.
         fn rewrite(name: &str, bytes: &[u8]) -> Option<Vec<u8>> {
             match name {
                 $(stringify!($name) => {
@@ -84,9 +85,9 @@ fn messages(pool: &DescriptorPool) -> Vec<MessageDescriptor> {
     pool.all_messages().filter(|message| message.package_name() == PACKAGE).collect()
 }
 
-/// Returns the fields and enum values of a message that the test cases must cover, as pairs of field name and enum
-/// number. A field whose enum is from the storage package has one pair per non-zero value. Any other field has one pair
-/// with the number 0.
+/// Returns the fields and enum values of a message that the test cases must cover, as pairs of
+/// field name and enum number. A field whose enum is from the storage package has one pair per
+/// non-zero value. Any other field has one pair with the number 0.
 fn required_coverage(message: &MessageDescriptor) -> BTreeSet<(String, i32)> {
     let parts_of = |field: FieldDescriptor| match field.kind() {
         Kind::Enum(values) if values.package_name() == PACKAGE => {
@@ -111,8 +112,8 @@ fn coverage_of(message: &DynamicMessage) -> BTreeSet<(String, i32)> {
     covered.collect()
 }
 
-/// Builds a message for a new test case. It sets only fields and enum values from `missing`, which lists those that no
-/// case covers yet.
+/// Builds a message for a new test case. It sets only fields and enum values from `missing`, which
+/// lists those that no case covers yet.
 fn sample(message: &MessageDescriptor, missing: &BTreeSet<(String, i32)>) -> DynamicMessage {
     let mut sample = DynamicMessage::new(message.clone());
     for field in message.fields() {
@@ -162,9 +163,9 @@ fn sample_value(field: &FieldDescriptor) -> Value {
     if field.is_list() { Value::List(vec![value]) } else { value }
 }
 
-/// Builds a message filled with sample values. For a message of Mezzo's storage package, sets all fields. For a message
-/// of Mesos' API, skips each optional field whose own type contains further messages; the module `vectors` already
-/// tests those messages.
+/// Builds a message filled with sample values. For a message of Mezzo's storage package, sets all
+/// fields. For a message of Mesos' API, skips each optional field whose own type contains further
+/// messages; the module `vectors` already tests those messages.
 fn filled_message(message: &MessageDescriptor) -> DynamicMessage {
     let mut filled = DynamicMessage::new(message.clone());
     for field in message.fields() {

@@ -1,4 +1,5 @@
-//! Checks that the schema has all of Mesos' fields unchanged, and that additions cannot collide with them.
+//! Checks that the schema has all of Mesos' fields unchanged, and that additions cannot collide
+//! with them.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,8 +1,8 @@
-//! Reproducible transcripts of the traffic between a client and a daemon. Placeholders replace the values that vary
-//! between runs (ids, times, ports).
+//! Reproducible transcripts of the traffic between a client and a daemon. Placeholders replace the
+//! values that vary between runs (ids, times, ports).
 //!
-//! Each transcript is compared with its file in `transcripts/`. `MEZZO_RECORD=1` rewrites the file instead; review the
-//! change before you commit it.
+//! Each transcript is compared with its file in `transcripts/`. `MEZZO_RECORD=1` rewrites the file
+//! instead; review the change before you commit it.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -49,7 +49,8 @@ fn transcript(traffic: &[RecordedMessage]) -> String {
                 let body = body.clone().map(|body| placeholders.mask("", body));
                 let body = body.map_or(String::new(), |body| format!(" {body}"));
                 let code = code.map_or("no answer".to_owned(), |code| code.to_string());
-                // Include the response body only for errors. Another test covers the bodies of successful responses.
+                // Include the response body only for errors. Another test covers the bodies of
+                // successful responses.
                 let is_error = code.starts_with(['4', '5']);
                 let error_body = if is_error {
                     format!(": {}", placeholders.replace_known_ids(response_body))
@@ -67,7 +68,8 @@ fn transcript(traffic: &[RecordedMessage]) -> String {
     out
 }
 
-/// Placeholders for values that vary between runs, named after the field in which each first appeared.
+/// Placeholders for values that vary between runs, named after the field in which each first
+/// appeared.
 #[derive(Default)]
 struct Placeholders {
     by_text: BTreeMap<String, String>,

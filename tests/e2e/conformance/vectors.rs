@@ -101,8 +101,8 @@ impl Api for scheduler::ApiResult {
     }
 }
 
-/// Checks that the JSON and the protobuf bytes of each case decode to the same message, and that encoding the message
-/// reproduces both exactly.
+/// Checks that the JSON and the protobuf bytes of each case decode to the same message, and that
+/// encoding the message reproduces both exactly.
 fn check<M: Api>() {
     let cases = cases(&format!("{}.txt", M::NAME));
     let mut kinds = BTreeSet::new();

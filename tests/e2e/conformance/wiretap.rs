@@ -10,7 +10,8 @@ use serde_json::Value;
 /// A recorded call or event. They are ordered by start time.
 #[derive(Debug, Clone)]
 pub enum RecordedMessage {
-    /// A client's call: method and path, the body if it is JSON, and the response once it has arrived.
+    /// A client's call: method and path, the body if it is JSON, and the response once it has
+    /// arrived.
     Call { request_line: String, body: Option<Value>, code: Option<u16>, response_body: String },
     /// An event that the daemon sent on a stream.
     Event(Value),
@@ -52,8 +53,8 @@ impl Wiretap {
     }
 }
 
-/// Forwards traffic between a client and a daemon, with one thread per direction. The threads share a list of the calls
-/// that await a response, oldest first, to match each response to its call.
+/// Forwards traffic between a client and a daemon, with one thread per direction. The threads share
+/// a list of the calls that await a response, oldest first, to match each response to its call.
 fn relay(client: &TcpStream, upstream: &TcpStream, recording: &Recording) {
     let pending_calls: Arc<Mutex<Vec<usize>>> = Arc::default();
     let clone = |stream: &TcpStream| stream.try_clone().expect("the socket should be duplicated");

@@ -1,4 +1,5 @@
-//! Work directories that are damaged while their daemon is down, disk quotas, and separate sandbox disks.
+//! Work directories that are damaged while their daemon is down, disk quotas, and separate sandbox
+//! disks.
 
 use std::fs;
 use std::path::Path;
@@ -15,8 +16,8 @@ use crate::disks::faults::{
 use crate::framework::{Probe, task};
 use crate::tasks::sandbox::sandboxes;
 
-/// Damages the directories of agent and master in several ways. Each time, the agent reports the problem or recovers
-/// silently, and its task keeps running.
+/// Damages the directories of agent and master in several ways. Each time, the agent reports the
+/// problem or recovers silently, and its task keeps running.
 #[tokio::test]
 async fn task_survives_work_dir_faults() {
     let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
@@ -35,8 +36,9 @@ async fn task_survives_work_dir_faults() {
     assert_expected_exit(&mut probe, "runs").await;
 }
 
-/// Restarts the master with an empty work directory, which creates a new cluster. That master rejects the agent. The
-/// agent must keep its task until the master of the original cluster returns.
+/// Restarts the master with an empty work directory, which creates a new cluster. That master
+/// rejects the agent. The agent must keep its task until the master of the original cluster
+/// returns.
 fn check_other_cluster_is_refused(cluster: &mut Cluster) {
     let (work_dir, moved_dir) = (cluster.master_work_dir(), cluster.directory().join("away"));
     cluster.kill_master().expect("the master should be killed");
@@ -77,8 +79,8 @@ fn check_torn_log(cluster: &mut Cluster) {
     assert!(!cluster.logs().contains("damaged"), "{}", cluster.logs());
 }
 
-/// Checks that the agent refuses to start if its store is not writable. Uses `chattr +i`, because file modes do not
-/// restrict root.
+/// Checks that the agent refuses to start if its store is not writable. Uses `chattr +i`, because
+/// file modes do not restrict root.
 fn check_unwritable_store(cluster: &mut Cluster) {
     cluster.kill_agent().expect("the agent should be killed");
     let store = cluster.agent_work_dir().join("meta");
@@ -93,8 +95,8 @@ fn check_unwritable_store(cluster: &mut Cluster) {
     cluster.start_agent().expect("the agent should start");
 }
 
-/// Tests corruption in the middle of the agent's write-ahead log. Synced records follow the damaged bytes, so the agent
-/// cannot mistake the damage for an incomplete last write.
+/// Tests corruption in the middle of the agent's write-ahead log. Synced records follow the damaged
+/// bytes, so the agent cannot mistake the damage for an incomplete last write.
 async fn check_damaged_log(cluster: &mut Cluster, probe: &mut Probe) {
     let syncs = |cluster: &Cluster| {
         let snapshot = cluster.get(cluster.agent_address(), "/metrics/snapshot").ok()?;
@@ -162,8 +164,8 @@ fn path_string(path: &Path) -> String {
     path.display().to_string()
 }
 
-/// Sandboxes may have their own disk. When a task fills it, new launches fail with a clear message, other tasks keep
-/// running, and garbage collection frees the space.
+/// Sandboxes may have their own disk. When a task fills it, new launches fail with a clear message,
+/// other tasks keep running, and garbage collection frees the space.
 #[tokio::test]
 async fn full_sandbox_disk_fails_launches_until_gc() {
     let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
@@ -176,8 +178,8 @@ async fn full_sandbox_disk_fails_launches_until_gc() {
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("runs").shell(script_until_go_file(&cluster)));
     probe.until_running("runs").await;
-    // The task also uses up all inodes. Filling the data blocks is not enough, because ext4 keeps some blocks in
-    // reserve, so the agent could still create a sandbox directory.
+    // The task also uses up all inodes. Filling the data blocks is not enough, because ext4 keeps
+    // some blocks in reserve, so the agent could still create a sandbox directory.
     let fill = "cat /dev/zero > big; i=0; while true > $i; do i=$((i+1)); done; exit 9";
     let fills = probe.run(task("fills").shell(fill)).await;
     assert_eq!(fills.termination.and_then(|t| t.exit_code), Some(9), "{fills:?}");
@@ -208,16 +210,17 @@ async fn full_sandbox_disk_fails_launches_until_gc() {
     assert_expected_exit(&mut probe, "runs").await;
 }
 
-/// The agent treats an exhausted disk quota like a full disk: it keeps responding. Once there is space, it restarts
-/// itself without changing its PID. Tasks launched in the meantime still reach a terminal state.
+/// The agent treats an exhausted disk quota like a full disk: it keeps responding. Once there is
+/// space, it restarts itself without changing its PID. Tasks launched in the meantime still reach a
+/// terminal state.
 #[tokio::test]
 async fn agent_recovers_from_exhausted_quota() {
     let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
     let disk =
         Disk::with_quota(&cluster.agent_work_dir(), 256, 128).expect("the test disk should mount");
     cluster.start_master().expect("the master should start");
-    // Start the agent twice. The first start picks a free port, and the second start passes that port as a flag. The
-    // agent therefore keeps its port when it later restarts itself.
+    // Start the agent twice. The first start picks a free port, and the second start passes that
+    // port as a flag. The agent therefore keeps its port when it later restarts itself.
     cluster.start_agent().expect("the agent should start");
     cluster.kill_agent().expect("the agent should be killed");
     cluster.start_agent().expect("the agent should start");
@@ -228,7 +231,8 @@ async fn agent_recovers_from_exhausted_quota() {
     probe.launch(task("doomed").shell("sleep 1000"));
     let doomed = probe.until_state("doomed", TaskState::TaskRunning).await;
     disk.fill().expect("the disk should fill up");
-    // Launch large tasks, so that the agent needs more space than its store has preallocated for the write-ahead log.
+    // Launch large tasks, so that the agent needs more space than its store has preallocated for
+    // the write-ahead log.
     let ids = (0..80).map(|number| format!("large-{number}"));
     for id in ids.clone() {
         probe.launch(
@@ -243,15 +247,16 @@ async fn agent_recovers_from_exhausted_quota() {
         (cluster.wait("the quota to be used up", used_up), cluster)
     });
     let polled = tokio::select! {
-        // Keep the framework launching tasks until the agent's records of those tasks exhaust the disk quota.
+        // Keep the framework launching tasks until the agent's records of those tasks exhaust the
+        // disk quota.
         () = probe.until("nothing", |_| false) => unreachable!(),
         polled = polling => polled,
     };
     let (used_up, mut cluster) = polled.expect("the polling thread should not panic");
     used_up.expect("the quota should be exhausted");
 
-    // Regression test: the agent delayed a kill until it could write to its store. On a full disk, it therefore could
-    // not kill the task that had filled the disk.
+    // Regression test: the agent delayed a kill until it could write to its store. On a full disk,
+    // it therefore could not kill the task that had filled the disk.
     let init_pid = doomed.container_status.and_then(|status| status.executor_pid);
     let proc_dir = format!("/proc/{}", init_pid.expect("the task should have a pid"));
     let mut kill = cluster.mezzo_in_background(&["kill", "doomed"]).expect("mezzo should start");

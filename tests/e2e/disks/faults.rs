@@ -1,4 +1,5 @@
-//! Full, failing, unmounted and corrupted disks. The daemons must report a clear error, lose nothing and recover.
+//! Full, failing, unmounted and corrupted disks. The daemons must report a clear error, lose
+//! nothing and recover.
 
 use std::fs;
 use std::path::Path;
@@ -11,7 +12,8 @@ use serde_json::{Value, json};
 use crate::api::http::{JSON, SCHEDULER, request};
 use crate::framework::{Probe, task};
 
-/// Size of the small test disks, in MiB. A daemon rejects new launches if less than an eighth of such a disk is free.
+/// Size of the small test disks, in MiB. A daemon rejects new launches if less than an eighth of
+/// such a disk is free.
 pub(crate) const SMALL_DISK_MIB: u64 = 96;
 
 /// Returns a task command that runs until the file `go` exists in the cluster's directory.
@@ -42,8 +44,8 @@ pub(crate) fn damage_log(store: &Path, change: impl FnOnce(&mut Vec<u8>)) {
     fs::write(&newest, bytes).expect("the write should succeed");
 }
 
-/// Checks that a full disk rejects new launches with a clear message, that running tasks end normally, and that the
-/// daemons resume without a restart once there is space.
+/// Checks that a full disk rejects new launches with a clear message, that running tasks end
+/// normally, and that the daemons resume without a restart once there is space.
 async fn check_full_disk(cluster: Cluster, disk: &Disk, address: String) {
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("runs").shell(script_until_go_file(&cluster)));
@@ -74,8 +76,8 @@ async fn full_agent_disk_rejects_launches_until_freed() {
     check_full_disk(cluster, &disk, address).await;
 }
 
-/// Regression test: the agent kept accepting launches after its disk had run out of inodes, until its store could no
-/// longer write.
+/// Regression test: the agent kept accepting launches after its disk had run out of inodes, until
+/// its store could no longer write.
 #[tokio::test]
 async fn agent_without_free_inodes_rejects_launches_until_freed() {
     let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
@@ -88,7 +90,8 @@ async fn agent_without_free_inodes_rejects_launches_until_freed() {
     let (mut probe, agent) = (Probe::connect(&cluster).await, cluster.agent_address());
     let page = |path| cluster.get(agent, path).expect("GET should succeed");
     let fill = "i=0; while :; do i=$((i+1)); true > $i || sleep 0.01; done 2>&-";
-    // The kernel charges the task for its cached inodes, which exceed the default memory of a test task.
+    // The kernel charges the task for its cached inodes, which exceed the default memory of a test
+    // task.
     probe.launch(task("fills").mem(256.0).shell(fill));
     probe.until_running("fills").await;
     probe.until_seen("the inodes run out", || page("/health").contains("too many files")).await;
@@ -135,8 +138,8 @@ async fn copy_to_a_full_disk_names_the_destination() {
     assert!(errors.contains(&format!("could not write {destination}/large")), "{errors}");
 }
 
-/// Regression test: the master checked its disk only for launches and for new agents. Operators' changes therefore got
-/// the result of the last launch's check, however old it was.
+/// Regression test: the master checked its disk only for launches and for new agents. Operators'
+/// changes therefore got the result of the last launch's check, however old it was.
 #[tokio::test]
 async fn full_master_disk_rejects_operator_changes_until_freed() {
     let (cluster, disk) = start_with_small_master_disk();
@@ -204,7 +207,8 @@ fn full_master_disk_limits_changed_resubscriptions_until_freed() {
     assert_eq!(subscribe(&id, 5), Some(id));
 }
 
-/// Checks that a disk failure stops the agent with a clear message, and that its tasks survive and are recovered.
+/// Checks that a disk failure stops the agent with a clear message, and that its tasks survive and
+/// are recovered.
 async fn check_disk_failure(
     break_disk: fn(&Disk),
     repair: Option<fn(&Disk)>,
@@ -221,16 +225,16 @@ async fn check_disk_failure(
     break_disk(&disk);
     probe.launch(task("shows it").shell("true"));
     let status = tokio::select! {
-        // Keep the framework handling events, so that it sends the launch. The agent notices the broken disk when it
-        // stores that task.
+        // Keep the framework handling events, so that it sends the launch. The agent notices the
+        // broken disk when it stores that task.
         () = probe.until("nothing", |_| false) => unreachable!(),
         status = tokio::task::spawn_blocking(move || (cluster.wait_for_agent_exit(), cluster)) => status,
     };
     let (status, mut cluster) = status.expect("the waiting thread should not panic");
     assert_eq!(status.expect("the agent should exit").code(), Some(1));
     assert!(cluster.logs().contains(expected_message), "{}", cluster.logs());
-    // While its disk is broken, the agent must refuse to start. If it started with empty state, it would kill the
-    // running tasks as unknown.
+    // While its disk is broken, the agent must refuse to start. If it started with empty state, it
+    // would kill the running tasks as unknown.
     let error =
         cluster.start_agent().expect_err("the agent should not start without its disk").to_string();
     assert!(error.contains("did not start"), "{error}");
@@ -257,14 +261,16 @@ async fn unmounted_disk_stops_agent_but_not_tasks() {
     .await;
 }
 
-/// This test has no repair step, because after an error ext4 stays read-only for as long as the file system is in use.
+/// This test has no repair step, because after an error ext4 stays read-only for as long as the
+/// file system is in use.
 #[tokio::test]
 async fn read_only_disk_stops_agent_but_not_tasks() {
     let abort = |disk: &Disk| disk.abort().expect("the disk should become read-only");
     check_disk_failure(abort, None, "became read-only").await;
 }
 
-/// Corrupts a byte in the first record of the store's MANIFEST. Damage at the end would look like an incomplete write.
+/// Corrupts a byte in the first record of the store's MANIFEST. Damage at the end would look like
+/// an incomplete write.
 fn damage_manifest(store: &Path) {
     let files = store
         .read_dir()

@@ -30,7 +30,8 @@ impl Fixture {
         Self::on_disk(flags, |_| Ok(None)).await
     }
 
-    /// Starts a cluster after `mount` has mounted the work directory. The agent has a PATH disk in `extra` there.
+    /// Starts a cluster after `mount` has mounted the work directory. The agent has a PATH disk in
+    /// `extra` there.
     pub(super) async fn on_disk(
         flags: &[&str],
         mount: impl FnOnce(&Path) -> Result<Option<Disk>>,
@@ -146,7 +147,8 @@ pub(super) fn data_volume(mb: f64) -> Resource {
     volume(path_disk(mb), "v1", "data")
 }
 
-/// Returns a task whose script ends at the first error. In the script, `put N FILE` appends N MiB to a file.
+/// Returns a task whose script ends at the first error. In the script, `put N FILE` appends N MiB
+/// to a file.
 pub(super) fn writer(id: &str, script: &str) -> Task {
     let script = format!("set -e; put() {{ dd if=/dev/zero bs=1M count=$1 >>$2; }}; {script}");
     task(id).cpus(1.0).mem(256.0).shell(script)

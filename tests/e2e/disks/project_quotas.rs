@@ -1,4 +1,5 @@
-//! Project quotas on ext4 and XFS. These tests run only in the virtual machine, whose kernel has them.
+//! Project quotas on ext4 and XFS. These tests run only in the virtual machine, whose kernel has
+//! them.
 
 use std::fs::File;
 use std::path::Path;
@@ -26,7 +27,8 @@ async fn xfs_enforces_limits() -> Result<()> {
 
 /// Runs all cases on one cluster, because an emulated machine starts clusters slowly.
 async fn enforces_limits(mkfs: (&str, &[&str])) -> Result<()> {
-    // Push first: under emulation this blocks the runtime for so long that a subscribed framework would reconnect.
+    // Push first: under emulation this blocks the runtime for so long that a subscribed framework
+    // would reconnect.
     let registry = Registry::start()?;
     let image = Image::named(registry.push_busybox("busybox", "", &[])?);
     let mount = |work_dir: &Path| Disk::with_project_quotas(work_dir, DISK_MIB, mkfs).map(Some);
@@ -45,7 +47,8 @@ async fn enforces_limits(mkfs: (&str, &[&str])) -> Result<()> {
     leaves_no_projects(&mut fixture).await
 }
 
-/// Returns a task with 4 MB. In its script, `full COMMAND` requires the command to fail for lack of space.
+/// Returns a task with 4 MB. In its script, `full COMMAND` requires the command to fail for lack of
+/// space.
 fn limited(id: &str, script: &str) -> Task {
     writer(
         id,

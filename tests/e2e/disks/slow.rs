@@ -1,4 +1,5 @@
-//! Slow and temporarily stuck disks. Nothing may be lost, and neither daemon may time out the other.
+//! Slow and temporarily stuck disks. Nothing may be lost, and neither daemon may time out the
+//! other.
 
 use std::time::Duration;
 
@@ -10,7 +11,8 @@ use crate::disks::faults::{
 };
 use crate::framework::{Probe, task};
 
-/// Master and agent consider each other lost after `MAX_MISSED_PINGS` missed pings at this interval.
+/// Master and agent consider each other lost after `MAX_MISSED_PINGS` missed pings at this
+/// interval.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_MISSED_PINGS: u32 = 6;
 
@@ -29,8 +31,9 @@ fn stuck_for(health: &str) -> Option<f64> {
     rest.split(' ').next()?.parse().ok()
 }
 
-/// Checks that tasks run normally on a slow disk. Then blocks the disk for longer than the timeout of the pings between
-/// master and agent. Work that needs the disk must wait, but both daemons must keep responding.
+/// Checks that tasks run normally on a slow disk. Then blocks the disk for longer than the timeout
+/// of the pings between master and agent. Work that needs the disk must wait, but both daemons must
+/// keep responding.
 async fn check_slow_disk(mut cluster: Cluster, daemon: Daemon) {
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("runs").shell(script_until_go_file(&cluster)));

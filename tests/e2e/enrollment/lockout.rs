@@ -128,7 +128,8 @@ fn removed_user_loses_certificate_session_token_and_streams() -> Result<()> {
     ann.run(&["ps"]).map(drop)
 }
 
-/// Of two masters, the remaining master can commit only if the other master has left the Raft group.
+/// Of two masters, the remaining master can commit only if the other master has left the Raft
+/// group.
 #[test]
 fn removed_machines_are_disconnected_and_refused() -> Result<()> {
     let mut cluster = JoinedCluster::init(&[])?;

@@ -10,7 +10,8 @@ use rcgen::KeyPair;
 
 use super::{ADMIN, Curl, deploy, directory, metrics_urls, unix_time, wait_until_after};
 
-/// Lifetime of the certificates. Daemons renew after a third of that time, so only a stall of 20 s expires a certificate.
+/// Lifetime of the certificates. Daemons renew after a third of that time, so only a stall of 20 s
+/// expires a certificate.
 const LIFETIME_S: u64 = 30;
 
 /// Returns the expiry in a daemon's metrics.
@@ -30,7 +31,8 @@ fn renewals(machine: &Machine, holder: Holder) -> usize {
     machine.log().matches(&format!("renewed the certificate holder={holder:?}")).skip(1).count()
 }
 
-/// Checks that the cluster can still enter `task` and start another task, and that no task has ended.
+/// Checks that the cluster can still enter `task` and start another task, and that no task has
+/// ended.
 fn assert_cluster_works(user: &Machine, task: &str) -> Result<()> {
     eventually("the agent to reconnect", || user.run(&["exec", task, "true"]).ok())?;
     deploy(user, "later")?;

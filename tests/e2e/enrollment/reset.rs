@@ -91,7 +91,8 @@ fn masters_leave_without_breaking_the_quorum_and_become_agents() -> Result<()> {
 
     third.start(&["cluster", "join", &token, "--agent"])?;
     wait_for_silent_masters(first, 0)?;
-    // On a busy machine, a master can be silent for a moment. The second master must vote for its own removal.
+    // On a busy machine, a master can be silent for a moment. The second master must vote for its
+    // own removal.
     retry("the first reset", || reset(first, &[]))?;
     retry("the second reset", || reset(&mut second, &[]))?;
     assert_eq!(retry("a leader", || third.rows(&["masters"]))?.len(), 1);

@@ -80,7 +80,8 @@ fn run_waits_for_a_slow_reader_after_the_end_of_its_task() -> Result<()> {
     let fixture = Fixture::empty();
     let script = format!("head -c {LOG_BYTES} /dev/zero");
     let run = fixture.stall(&["run", "--", "sh", "-c", &script])?;
-    // The pause is the input: it is longer than the time for which `mezzo run` waits for a silent agent.
+    // The pause is the input: it is longer than the time for which `mezzo run` waits for a silent
+    // agent.
     std::thread::sleep(Duration::from_secs(18));
     let run = output_of(run)?;
     assert_eq!((run.status.code(), 1 + run.stdout.len() as u64), (Some(0), LOG_BYTES));
@@ -90,7 +91,8 @@ fn run_waits_for_a_slow_reader_after_the_end_of_its_task() -> Result<()> {
 #[test]
 fn output_that_the_log_could_not_take_is_reported() -> Result<()> {
     let fixture = Fixture::empty();
-    // The limit makes the writes of `mezzo-init` fail like a full disk, but the agent takes no measures.
+    // The limit makes the writes of `mezzo-init` fail like a full disk, but the agent takes no
+    // measures.
     let script = format!("trap '' XFSZ; {TICK}; prlimit --pid $PPID --fsize=0; printf abc >&2");
     let run = fixture.stall(&["run", "--name=box", "--", "sh", "-c", &script])?;
     let attach = fixture.stall(&["attach", "box"])?;

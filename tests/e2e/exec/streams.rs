@@ -61,7 +61,8 @@ fn check_slow_reader(mib: u64) {
 
     let (mut total, before) = (read(1), memory());
     for _ in 0..(mib << 20) / PORTION_BYTES {
-        // The pause makes the reader slow. Without backpressure, the output would pile up during it.
+        // The pause makes the reader slow. Without backpressure, the output would pile up during
+        // it.
         std::thread::sleep(Duration::from_millis(200));
         let buffered = written_bytes().saturating_sub(total);
         assert!(buffered < BUFFERED_BYTES_MAX, "the writer is {buffered} bytes ahead");

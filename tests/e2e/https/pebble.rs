@@ -1,4 +1,5 @@
-//! Let's Encrypt's test authority and its DNS server, on a machine of their own. Pebble really validates each host.
+//! Let's Encrypt's test authority and its DNS server, on a machine of their own. Pebble really
+//! validates each host.
 
 use std::fs::{self, File};
 use std::process::{Child, Command};
@@ -59,7 +60,8 @@ impl Pebble {
         Ok(())
     }
 
-    /// Gets a host's page from a router, trusting only this authority. Returns the chain that the router has sent.
+    /// Gets a host's page from a router, trusting only this authority. Returns the chain that the
+    /// router has sent.
     pub fn visit(&self, host: &str, router: &Machine) -> Result<String> {
         let ip = router.ip();
         self.curl(&format!(

@@ -1,4 +1,5 @@
-//! The cgroups that a task in an image sees. The tests work on hosts with cgroup v1 and with cgroup v2.
+//! The cgroups that a task in an image sees. The tests work on hosts with cgroup v1 and with cgroup
+//! v2.
 
 use std::path::Path;
 

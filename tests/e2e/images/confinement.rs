@@ -9,8 +9,8 @@ use mezzo_tests_harness::Options;
 
 use super::{Fixture, assert_failed};
 
-/// Shell script that tries to reach the host from inside a container, and prints each attempt that succeeds. `$WORK` is
-/// the agent's work directory.
+/// Shell script that tries to reach the host from inside a container, and prints each attempt that
+/// succeeds. `$WORK` is the agent's work directory.
 const ATTEMPTS: &str = r#"
 cd $MESOS_SANDBOX
 try() { if (eval "$1") >/dev/null 2>&1; then echo "$1"; fi; }
@@ -96,7 +96,8 @@ fn links_in_an_image_do_not_lead_to_the_host() {
         0
     );
 
-    // In CVE-2024-21626, a host directory that the runtime held open could become the container's working directory.
+    // In CVE-2024-21626, a host directory that the runtime held open could become the container's
+    // working directory.
     for number in 3..=20 {
         let directory = format!("--docker-option=workdir=/fd{number}");
         assert_failed(&run(&[&directory], "true"), "cannot enter the working directory");
@@ -137,8 +138,8 @@ fn sandbox_is_open_to_the_users_of_the_image_but_not_of_the_host() {
     assert_failed(&output, "Permission denied");
 }
 
-/// Root must not own a container's user namespace. The kernel charges queued signals, inotify instances and similar
-/// objects to the namespace's owner, so a task could use up root's limits.
+/// Root must not own a container's user namespace. The kernel charges queued signals, inotify
+/// instances and similar objects to the namespace's owner, so a task could use up root's limits.
 #[test]
 fn user_namespace_does_not_belong_to_root() {
     let fixture = Fixture::start(&[]);

@@ -29,7 +29,8 @@ fn tasks_of_one_image_share_one_pull() {
         let (manifests, blobs) = fixture.registry.downloads();
         (manifests - before.0, blobs - before.1)
     };
-    // All 50 tasks together download one manifest and two blobs: the image configuration and the only layer.
+    // All 50 tasks together download one manifest and two blobs: the image configuration and the
+    // only layer.
     assert_eq!(downloads(&fixture), (1, 2));
 
     fixture.registry.push_busybox("busybox", "touch new", &[]).expect("the image should be pushed");

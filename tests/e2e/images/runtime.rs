@@ -38,8 +38,8 @@ fn image_provides_defaults_for_unset_task_fields() {
     assert_eq!(id(&[]), "0 0");
     assert_eq!(id(&["--user", "77:88", "--docker-option", "group-add=audio"]), "77 88 29");
     fixture.assert_refused(&["--user", "stranger"], "stranger");
-    // Container user ids map to host user ids by adding an offset. For this id the sum would wrap around to 0, the
-    // host's root.
+    // Container user ids map to host user ids by adding an offset. For this id the sum would wrap
+    // around to 0, the host's root.
     fixture.assert_refused(&["--user", "2415919104"], "2415919104");
     assert_eq!(fixture.shell(&[], "pwd"), "/");
 
@@ -137,7 +137,8 @@ fn runs_docker_task_of_marathon() {
     );
     let status = client.end_of(&fixture.cluster, id);
     assert_eq!(status["state"], "TASK_FINISHED", "{status}");
-    // Mesos clients reject unknown JSON fields, so the status must not contain `image`, a field that only Mezzo has.
+    // Mesos clients reject unknown JSON fields, so the status must not contain `image`, a field
+    // that only Mezzo has.
     assert_eq!(status["container_status"].get("image"), None);
 }
 
@@ -173,9 +174,9 @@ async fn health_check_runs_like_its_task_even_after_the_launcher_died() {
     assert!(!probe.has_reached("app", TaskState::TaskFailed));
 }
 
-/// Tests an attack by a task that lacks `CAP_SETUID`. It changes the owner of its sandbox and tries to open the memory
-/// of its PID 1, to influence its health check. The check must still run with the task's own user, capabilities and
-/// environment.
+/// Tests an attack by a task that lacks `CAP_SETUID`. It changes the owner of its sandbox and tries
+/// to open the memory of its PID 1, to influence its health check. The check must still run with
+/// the task's own user, capabilities and environment.
 #[tokio::test]
 async fn task_cannot_choose_user_or_environment_of_its_health_check() {
     let mut fixture = Fixture::start(&[]);
@@ -203,8 +204,8 @@ async fn task_cannot_choose_user_or_environment_of_its_health_check() {
     assert_eq!(read("check"), read("stdout"));
 }
 
-/// With this many layers, the overlay's mount options exceed one memory page. Other tools truncated them
-/// (containerd#2153, MESOS-6327).
+/// With this many layers, the overlay's mount options exceed one memory page. Other tools truncated
+/// them (containerd#2153, MESOS-6327).
 #[test]
 fn image_with_many_layers_shows_all_of_them() {
     let fixture = Fixture::start(&[]);

@@ -6,7 +6,8 @@ use mezzo_tests_harness::{Cluster, output_of};
 
 use super::{Fixture, assert_failed};
 
-/// Adds `/bin/server`, which prints the name of its first signal. The delay shows that the server has time to stop.
+/// Adds `/bin/server`, which prints the name of its first signal. The delay shows that the server
+/// has time to stop.
 pub(super) const SERVER: &str = r#"cat >bin/server <<'END'
 #!/bin/sh
 for signal in INT QUIT TERM USR1 USR2; do trap "echo $signal; sleep 0.2; echo stopped; exit 7" $signal; done
@@ -21,8 +22,8 @@ impl Fixture {
         self.registry.push_busybox("server", SERVER, &config).expect("the image should be pushed")
     }
 
-    /// Runs a task until its output ends with `ready`, calls `before_kill`, and kills the task. Returns the words of the
-    /// output, followed by the exit code.
+    /// Runs a task until its output ends with `ready`, calls `before_kill`, and kills the task.
+    /// Returns the words of the output, followed by the exit code.
     pub(super) fn run_and_kill(
         &mut self,
         image: &str,

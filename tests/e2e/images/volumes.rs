@@ -43,9 +43,10 @@ fn working_directory_cannot_be_below_a_closed_directory_of_a_host_path() {
     );
 }
 
-/// A task must not start in a working directory if its user may not enter the parent directory. Regression test: the
-/// parent was a volume, and a symlink redirected that volume's mount point to `/proc`. procfs was then mounted over the
-/// volume, so the permission check did not see the volume's mode.
+/// A task must not start in a working directory if its user may not enter the parent directory.
+/// Regression test: the parent was a volume, and a symlink redirected that volume's mount point to
+/// `/proc`. procfs was then mounted over the volume, so the permission check did not see the
+/// volume's mode.
 #[test]
 fn working_directory_cannot_be_on_a_volume_that_proc_covers() {
     let host = tempfile::tempdir().expect("a temporary directory should be created");
@@ -92,15 +93,15 @@ fn host_paths_must_be_allowed_by_the_agent() {
         fixture.shell(&["-v", &data, "-v", "modules:/srv/data/a/b"], "stat -c %u /srv/data/a"),
         "0"
     );
-    // `config` was allowed without the `idmap` option. Root in the container therefore accesses it as an unprivileged
-    // host user, and cannot read a file that only the host's root may read.
+    // `config` was allowed without the `idmap` option. Root in the container therefore accesses it
+    // as an unprivileged host user, and cannot read a file that only the host's root may read.
     fs::set_permissions(host_path("config/file"), fs::Permissions::from_mode(0o600))
         .expect("chmod should succeed");
     fixture.shell(&["-v", &config], "! cat /etc/app.conf");
     fs::set_permissions(host_path("config/file"), fs::Permissions::from_mode(0o644))
         .expect("chmod should succeed");
-    // The agent creates missing mount points. An unprivileged task must not be able to use that to create a file in a
-    // directory that root owns.
+    // The agent creates missing mount points. An unprivileged task must not be able to use that to
+    // create a file in a directory that root owns.
     let plant_arguments = [
         "run",
         "--user=nobody",
@@ -148,7 +149,8 @@ fn link_cannot_redirect_a_volume_to_the_root_directory() {
     assert_failed(&output, "cannot mount the volume at \"/link\"");
 }
 
-/// The attack: a task waits until the host mounts a file system below its read-only volume, and then writes to it.
+/// The attack: a task waits until the host mounts a file system below its read-only volume, and
+/// then writes to it.
 #[test]
 fn later_mount_of_the_host_is_not_writable_in_a_read_only_volume() -> anyhow::Result<()> {
     const NONE: Option<&str> = None;
@@ -184,7 +186,8 @@ fn later_mount_of_the_host_is_not_writable_in_a_read_only_volume() -> anyhow::Re
     Ok(())
 }
 
-/// The attack: through the host's procfs, a task reads the secrets and the sandbox of another task of its user.
+/// The attack: through the host's procfs, a task reads the secrets and the sandbox of another task
+/// of its user.
 #[test]
 fn host_path_cannot_show_the_processes_of_the_host() {
     let host = tempfile::tempdir().expect("a temporary directory should be created");
@@ -323,10 +326,11 @@ async fn persistent_volume_keeps_data_between_tasks_in_an_image() {
         }
     }
 
-    // Regression test for an escape on Linux 6.1. Mounts hide the agent's work directory from tasks, but two
-    // cooperating tasks could obtain a descriptor of the directory beneath those mounts. File ownership did not stop
-    // them from reading this volume, because all tasks with an image share the same host user ids. So check that even
-    // the owner of the volume's files cannot reach them through the work directory.
+    // Regression test for an escape on Linux 6.1. Mounts hide the agent's work directory from
+    // tasks, but two cooperating tasks could obtain a descriptor of the directory beneath those
+    // mounts. File ownership did not stop them from reading this volume, because all tasks with an
+    // image share the same host user ids. So check that even the owner of the volume's files cannot
+    // reach them through the work directory.
     let work_dir = fixture.cluster.agent_work_dir();
     let table = "volumes/roles/db/data-1/table";
     let owner = fs::metadata(work_dir.join(table)).expect("the task should have written").uid();
@@ -338,8 +342,8 @@ async fn persistent_volume_keeps_data_between_tasks_in_an_image() {
     }
 }
 
-/// The Docker option `device` must reject paths below `/dev/shm` and `/dev/fd`. Otherwise a task could plant a symlink
-/// there and make the agent mount any host path.
+/// The Docker option `device` must reject paths below `/dev/shm` and `/dev/fd`. Otherwise a task
+/// could plant a symlink there and make the agent mount any host path.
 #[test]
 fn device_parameter_mounts_only_devices() {
     let fixture = Fixture::start(&[]);

@@ -1,4 +1,5 @@
-//! Mesos' unmodified jars on our native library. The assertions are in `Drivers.java` and `ReplicatedLog.java`.
+//! Mesos' unmodified jars on our native library. The assertions are in `Drivers.java` and
+//! `ReplicatedLog.java`.
 
 use std::io::Write;
 

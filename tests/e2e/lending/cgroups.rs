@@ -26,7 +26,8 @@ fn root_file(cluster: &Cluster, name: &str) -> Option<PathBuf> {
         .find(|path| path.exists())
 }
 
-/// Gives borrowers a normal priority. Otherwise they hardly run while other tests keep all CPUs busy.
+/// Gives borrowers a normal priority. Otherwise they hardly run while other tests keep all CPUs
+/// busy.
 pub(super) fn raise_priority(cluster: &Cluster) {
     for (name, value) in [("cpu.idle", "0"), ("cpu.shares", "1024"), ("cpu.weight", "100")] {
         if let Some(path) = root_file(cluster, name) {
@@ -104,7 +105,8 @@ fn restart_during_throttle_releases_borrowers() {
     // A borrower that gets no CPU time on a busy host is not suspected.
     raise_priority(&cluster);
     mezzo(&cluster, "run --detach --name batch --revocable --cpus 0.1 -- md5sum /dev/zero");
-    // Pause the borrower, because the agent must not die before `mezzo run` has seen the next task run.
+    // Pause the borrower, because the agent must not die before `mezzo run` has seen the next task
+    // run.
     let freeze = root_file(&cluster, "cgroup.freeze").expect("cgroup v2 should be mounted");
     fs::write(&freeze, "1").expect("the borrower should pause");
     // Two loops on one CPU delay each other.

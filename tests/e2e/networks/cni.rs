@@ -10,7 +10,8 @@ use tempfile::TempDir;
 use super::{Fixture, on_host, page, wait};
 use crate::comparisons::engine::build_image;
 
-/// Starts a cluster. The directory is for network configurations, additional plugins and address leases.
+/// Starts a cluster. The directory is for network configurations, additional plugins and address
+/// leases.
 fn start(timeout: &str) -> Result<(TempDir, Fixture)> {
     let directory = tempfile::tempdir()?;
     let path = directory.path().display();

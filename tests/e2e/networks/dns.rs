@@ -22,7 +22,8 @@ int main(int argc, char **argv) {
 EOF
 "#;
 
-/// The long timeout allows for a slow restart on a loaded machine. With one attempt, a lost query still fails.
+/// The long timeout allows for a slow restart on a loaded machine. With one attempt, a lost query
+/// still fails.
 const GLIBC_LOOKUP: &str = "RES_OPTIONS='timeout:15 attempts:1' getent hosts";
 
 /// Starts a task that looks a name up in a loop. Returns the path of the file with the results.

@@ -47,7 +47,8 @@ fn dev_cluster_publishes_nginx_on_loopback() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Uses the fields that Marathon 1.10 sets for the network mode `container/bridge`, with both container types.
+/// Uses the fields that Marathon 1.10 sets for the network mode `container/bridge`, with both
+/// container types.
 #[test]
 fn runs_bridged_tasks_of_marathon() {
     let image = build_image("nginx");

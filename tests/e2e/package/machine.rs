@@ -124,7 +124,8 @@ impl Machine {
         bail!("the test machine exited with {status}: {stderr}")
     }
 
-    /// Connects two machines with a cable. This machine gets the address 10.79.0.1, and `other` gets 10.79.0.2.
+    /// Connects two machines with a cable. This machine gets the address 10.79.0.1, and `other`
+    /// gets 10.79.0.2.
     pub fn connect(&self, other: &Machine) -> Result<()> {
         let (near, far) = (self.init, other.init);
         let link = format!("link add wire netns {near} type veth peer name wire netns {far}");

@@ -10,8 +10,9 @@ use super::{SHUTDOWN, dist};
 pub(super) const CREATE_WEB: &str = "mezzo app create web --cpus 0.1 --ports 1 --route web.test --health-http / --wait -- \
     sh -c 'echo hello >index.html; exec busybox httpd -f -p $PORT0'";
 
-/// A database that needs time to stop, and keeps a journal in its volume. The look-up succeeds only while the agent
-/// runs, so the SIGTERM that systemd finally sends to all processes does not count as a clean stop.
+/// A database that needs time to stop, and keeps a journal in its volume. The look-up succeeds only
+/// while the agent runs, so the SIGTERM that systemd finally sends to all processes does not count
+/// as a clean stop.
 const DATABASE: &str = "
     trap 'sleep 2; getent hosts leader.mesos && echo stopped >>data/journal; exit' TERM
     echo started >>data/journal
@@ -64,7 +65,8 @@ fn reboot_of_only_machine_stops_apps_before_daemons() -> Result<()> {
     machine.reboot()?;
     wait_for_journal(&mut machine, "started stopped started")?;
     wait_for(&mut machine, "pgrep --exact busybox")?;
-    // The scheduler has stopped both apps and confirmed their ends, so no timeout of the agent has expired.
+    // The scheduler has stopped both apps and confirmed their ends, so no timeout of the agent has
+    // expired.
     let log = shell(&machine, "cat /root/log");
     assert!(log.contains("the machine can shut down\n") && !log.contains("stopping"), "{log}");
     Ok(())

@@ -11,7 +11,8 @@ use crate::api::http::{JSON, request_to};
 use crate::framework::task;
 use crate::images::assert_failed;
 
-/// Creates a device node without a driver. An allowed open fails with ENXIO, and a denied open with EPERM.
+/// Creates a device node without a driver. An allowed open fails with ENXIO, and a denied open with
+/// EPERM.
 pub(super) fn device(cluster: &Cluster, minor: u64) -> PathBuf {
     let path = cluster.directory().join(format!("fpga{minor}"));
     mknod(&path, SFlag::S_IFCHR, Mode::empty(), makedev(195, 240 + minor)).unwrap();
@@ -172,7 +173,8 @@ fn failed_update_undoes_a_resize() {
     assert_eq!(json!(sizes), json!([64.0, 128.0, 64.0]));
     assert_eq!(listed_task(&cluster, "t")["state"], "TASK_RUNNING");
 
-    // The failure is logged on a blocking thread. Its line names the container, also after a recovery.
+    // The failure is logged on a blocking thread. Its line names the container, also after a
+    // recovery.
     let task = listed_task(&cluster, "t");
     let container = updates[0]["id"].as_str().unwrap();
     let framework = task["framework_id"].as_str().unwrap();

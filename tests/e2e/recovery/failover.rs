@@ -59,7 +59,8 @@ async fn clients_find_new_leader_from_master_list() {
     probe.until_running("sleeper").await;
     let operator = Master::connect(&addresses).await.expect("connect should succeed");
     for round in 0..3 {
-        // Make a call, so that the client is connected to the current leader when that leader is killed.
+        // Make a call, so that the client is connected to the current leader when that leader is
+        // killed.
         operator.agents().await.expect("the leader should list the agents");
         let leader = masters.leader().expect("a master should be leader");
         masters.signal_and_wait(leader, Signal::SIGKILL).expect("the master should exit");
@@ -74,8 +75,8 @@ async fn clients_find_new_leader_from_master_list() {
         masters.start(leader, &founder_flags(&addresses)).expect("the master should restart");
     }
     assert!(probe.terminal_status("sleeper").is_none(), "the task should still be running");
-    // `--master` also works with only a follower's address, because the follower redirects to the leader, and with a
-    // file that lists the masters.
+    // `--master` also works with only a follower's address, because the follower redirects to the
+    // leader, and with a file that lists the masters.
     let leader = masters.leader().expect("a master should be leader");
     let follower = masters.address((leader + 1) % 3).to_owned();
     assert_output_contains(&cluster, &["--master", &follower, "ps"], "sleeper");

@@ -1,4 +1,5 @@
-//! Recovery of masters after a lost majority, disk or log, and the unsafe operations that are refused.
+//! Recovery of masters after a lost majority, disk or log, and the unsafe operations that are
+//! refused.
 
 use std::fs;
 use std::path::Path;
@@ -49,8 +50,8 @@ fn recovers_from_minority_and_other_masters_rejoin() {
     set_weight(&masters, 0, 2.5);
     let survivor = masters.leader().expect("a master should be leader");
     let other = (survivor + 1) % 3;
-    // Retry until the master `other` has stored the id of its raft group. Without that id, it could not later be
-    // recognised as a member of the group from before the recovery.
+    // Retry until the master `other` has stored the id of its raft group. Without that id, it could
+    // not later be recognised as a member of the group from before the recovery.
     let knows_its_group = (0..10).any(|_| {
         until_following(&mut masters, other);
         masters.signal_and_wait(other, SIGKILL).expect("the master should exit");
@@ -91,8 +92,8 @@ fn recovers_from_minority_and_other_masters_rejoin() {
     masters.start(survivor, &[]).expect("the master should start alone");
     assert_eq!(masters.leader().expect("a master should be leader"), survivor);
     assert_eq!(weight(&masters, survivor), Some(2.5));
-    // After the recovery, the survivor forms a new cluster. A master that still has its old data must be rejected as a
-    // member of another cluster.
+    // After the recovery, the survivor forms a new cluster. A master that still has its old data
+    // must be rejected as a member of another cluster.
     masters.start_founder(other).expect("the master should start with its old data");
     until_logged(&mut masters, "another cluster's data");
     masters.signal_and_wait(other, SIGKILL).expect("the master should exit");
@@ -132,8 +133,8 @@ fn torn_log_is_truncated_and_corrupt_log_requires_rejoin() {
         .expect("the master should refuse to start");
     assert!(error.contains("the write-ahead log of store"), "{error}");
     assert!(error.contains("`mezzo master repair`"), "{error}");
-    // `mezzo master repair` must refuse to run. A repair may lose data, and it is unnecessary because the other masters
-    // have a complete copy.
+    // `mezzo master repair` must refuse to run. A repair may lose data, and it is unnecessary
+    // because the other masters have a complete copy.
     for arguments in [&["log", "verify"][..], &["master", "repair", "--yes"]] {
         let (code, text) = run_tool(&masters, damaged, arguments);
         assert!(code == Some(1) && text.contains("the other masters have all the data"), "{text}");
@@ -182,8 +183,8 @@ fn rejects_duplicate_node_identity() {
     masters.signal_and_wait(3, SIGKILL).expect("the master should exit");
     until_following(&mut masters, twin);
 
-    // A master that restarts with an empty disk but its old node id has forgotten its raft votes, so it could vote
-    // twice in a term. The loss must be detected.
+    // A master that restarts with an empty disk but its old node id has forgotten its raft votes,
+    // so it could vote twice in a term. The loss must be detected.
     masters.signal_and_wait(twin, SIGKILL).expect("the master should exit");
     masters.lose_disk(twin).expect("the work directory should be deleted");
     masters.start(twin, &founder_flags).expect("the master should start without data");
@@ -191,8 +192,8 @@ fn rejects_duplicate_node_identity() {
     set_weight(&masters, leader, 2.5);
 }
 
-/// Backs up a running master, then kills and restores it. The agent must accept the restored master's raft term and
-/// re-register with the same id and its running task.
+/// Backs up a running master, then kills and restores it. The agent must accept the restored
+/// master's raft term and re-register with the same id and its running task.
 #[tokio::test]
 async fn task_survives_master_restore_from_backup() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");

@@ -1,4 +1,5 @@
-//! Clusters with several masters: elections, failover, membership changes and invalid configurations.
+//! Clusters with several masters: elections, failover, membership changes and invalid
+//! configurations.
 
 use anyhow::{Context, ensure};
 use mezzo_tests_harness::{Masters, assert_becomes, http_get, retry};
@@ -7,7 +8,8 @@ use serde_json::{Value, json};
 
 use crate::api::http::{JSON, request_to};
 
-/// Sends an operator call and follows redirects to the leader, as Mesos clients do. Returns status and body.
+/// Sends an operator call and follows redirects to the leader, as Mesos clients do. Returns status
+/// and body.
 fn call(masters: &Masters, index: usize, call: &Value) -> (u16, String) {
     let body = call.to_string();
     let mut address = masters.address(index).to_owned();
@@ -96,7 +98,8 @@ fn minority_rejects_calls_and_keeps_data() {
         request_to(&last, "POST", "/api/v1?stale", &[JSON], body.as_bytes())
     };
     let has_weight = || stale_read("GET_ROLES").body().contains(r#""name":"eng","weight":2.5"#);
-    // Wait for master 2 to apply the new weight, because a follower learns of a commit slightly later than the leader.
+    // Wait for master 2 to apply the new weight, because a follower learns of a commit slightly
+    // later than the leader.
     masters
         .wait("the remaining master to apply the write", |_| has_weight().then_some(()))
         .expect("the wait should succeed");
@@ -165,7 +168,8 @@ fn masters_join_and_replace_lost_member() {
             (is_voter && size == Some(3.0)).then_some(())
         })
         .expect("the wait should succeed");
-    // After a restart, the new master needs no join flags, because it has the list of masters on its disk.
+    // After a restart, the new master needs no join flags, because it has the list of masters on
+    // its disk.
     masters.signal_and_wait(0, Signal::SIGKILL).expect("the master should exit");
     masters.start(0, &[]).expect("the master should restart");
     let survivor = if masters.leader().expect("a master should be leader") == 1 { 2 } else { 1 };
@@ -203,8 +207,8 @@ fn leader_hands_over_and_removed_master_exits() {
             masters.logs().contains("this master was removed from the cluster").then_some(())
         })
         .expect("the wait should succeed");
-    // Wait for the removed master to exit on its own. `signal_and_wait` needs a signal to send, so pass the harmless
-    // SIGCONT.
+    // Wait for the removed master to exit on its own. `signal_and_wait` needs a signal to send, so
+    // pass the harmless SIGCONT.
     masters.signal_and_wait(next, Signal::SIGCONT).expect("the master should exit");
     let leader = masters.leader().expect("a remaining master should be leader");
     let output = masters.mezzo(&["masters", "--output", "json"]).expect("mezzo should run");

@@ -9,8 +9,8 @@ use nix::sys::signal::Signal;
 
 use crate::framework::{Probe, task, until_both_run};
 
-/// Returns cluster options with short timeouts. The master marks an agent unreachable after three seconds of missed
-/// pings, or two seconds after the agent disconnects.
+/// Returns cluster options with short timeouts. The master marks an agent unreachable after three
+/// seconds of missed pings, or two seconds after the agent disconnects.
 fn short_timeouts() -> Options {
     let flags = [
         "--agent-ping-timeout=1secs",
@@ -48,7 +48,8 @@ async fn paused_agent_becomes_unreachable_and_returns_with_tasks() {
     until_both_run((&mut aware_probe, "aware"), (&mut plain_probe, "plain")).await;
     let before = files.each_ref().map(|file| pid_of(&mut cluster, file));
 
-    // Pause the agent. Its connection stays open, so the master can detect the failure only by missed pings.
+    // Pause the agent. Its connection stays open, so the master can detect the failure only by
+    // missed pings.
     cluster.signal_agent(Signal::SIGSTOP).expect("the signal should be sent");
     let status = aware_probe.until_state("aware", TaskState::TaskUnreachable).await;
     assert_eq!(status.reason(), Reason::AgentRemoved);

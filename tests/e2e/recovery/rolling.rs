@@ -17,8 +17,8 @@ use serde_json::Value;
 use crate::framework::{Probe, task};
 use crate::recovery::failover::wait_for_agent;
 
-/// Returns, for each master: its release, the newest registry format that it supports, and the registry format that the
-/// cluster uses.
+/// Returns, for each master: its release, the newest registry format that it supports, and the
+/// registry format that the cluster uses.
 fn formats(masters: &Masters) -> Option<Vec<(Value, u64, u64)>> {
     let output = masters.mezzo(&["--output", "json", "masters"]).expect("mezzo should run");
     let rows: Vec<Value> = serde_json::from_slice(&output.stdout).ok()?;

@@ -21,7 +21,8 @@ async fn task_survives_agent_crash_with_exact_exit_code() {
     probe.until_running("ends").await;
     assert_eq!(cluster.inits().len(), 2);
     cluster.kill_agent().expect("the agent should be killed");
-    // Let the task named "ends" exit while the agent is down. Only its `mezzo-init` and the launcher see the exit.
+    // Let the task named "ends" exit while the agent is down. Only its `mezzo-init` and the
+    // launcher see the exit.
     std::fs::write(&end_file, "").expect("the write should succeed");
     let wait_result = cluster
         .wait("the unwatched task to end", |cluster| (cluster.inits().len() < 2).then_some(()));
@@ -35,8 +36,8 @@ async fn task_survives_agent_crash_with_exact_exit_code() {
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5));
 }
 
-/// Kills `mezzo-launcher` and the container's `mezzo-init`, the two processes that record a task's exit status. The
-/// agent must then get the status from the kernel.
+/// Kills `mezzo-launcher` and the container's `mezzo-init`, the two processes that record a task's
+/// exit status. The agent must then get the status from the kernel.
 #[tokio::test]
 async fn unrecorded_exit_status_comes_from_kernel() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
@@ -92,7 +93,8 @@ async fn sigterm_leaves_tasks_running_and_sigusr1_ends_them() {
     assert!(cluster.container_cgroups().is_empty(), "{:?}", cluster.container_cgroups());
 }
 
-/// The agent sets up its cgroups while it registers, so it may be told to leave before the setup is complete.
+/// The agent sets up its cgroups while it registers, so it may be told to leave before the setup is
+/// complete.
 #[test]
 fn agent_leaving_right_after_join_removes_cgroups() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
@@ -104,12 +106,13 @@ fn agent_leaving_right_after_join_removes_cgroups() {
     }
 }
 
-/// Regression test: a task that filled memory with socket buffers made the OOM killer kill agent and master.
+/// Regression test: a task that filled memory with socket buffers made the OOM killer kill agent
+/// and master.
 #[test]
 fn tasks_are_killed_before_daemons_when_memory_runs_out() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
-    // Find the `oom_score_adj` that the daemons can get on this machine. They ask for -900, but without
-    // `CAP_SYS_RESOURCE` even root cannot lower the value.
+    // Find the `oom_score_adj` that the daemons can get on this machine. They ask for -900, but
+    // without `CAP_SYS_RESOURCE` even root cannot lower the value.
     let mut shell = std::process::Command::new("sh");
     shell.args(["-c", "echo -900 > /proc/self/oom_score_adj; cat /proc/self/oom_score_adj"]);
     let expected_score = shell.output().expect("the command should run").stdout;

@@ -40,7 +40,8 @@ fn cli_needs_only_the_address_of_the_master() {
 
 #[test]
 fn agent_applies_the_permissions_of_the_caller() {
-    // Anonymous callers pass the master. The master's own certificate would open the sandbox for them.
+    // Anonymous callers pass the master. The master's own certificate would open the sandbox for
+    // them.
     let cluster = Secured::start(
         1,
         &["--authenticate-http-readonly=false", "--authenticate-http-readwrite=false"],

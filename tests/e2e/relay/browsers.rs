@@ -1,4 +1,5 @@
-//! The two ways for a browser that does not trust the cluster's CA: the proxy of `mezzo ui`, and `--web-cert`.
+//! The two ways for a browser that does not trust the cluster's CA: the proxy of `mezzo ui`, and
+//! `--web-cert`.
 
 use std::io::{BufRead, BufReader, Lines};
 use std::process::{Child, ChildStdout, Command, Stdio};

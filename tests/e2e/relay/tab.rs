@@ -1,4 +1,5 @@
-//! A client that acts as the page does, but can also send what no browser would. It uses curl and OpenSSL.
+//! A client that acts as the page does, but can also send what no browser would. It uses curl and
+//! OpenSSL.
 
 use std::io::ErrorKind;
 use std::os::fd::OwnedFd;

@@ -26,8 +26,8 @@ fn exchange(stream: &mut BufReader<impl Read + Write>, path: &str) -> Result<Str
     Ok(head.to_lowercase())
 }
 
-/// Sends requests on one connection until the router announces its end, and repeats no request. Returns the number of
-/// such announcements.
+/// Sends requests on one connection until the router announces its end, and repeats no request.
+/// Returns the number of such announcements.
 fn use_kept_connection(fixture: &Fixture, is_done: &AtomicBool) -> Result<usize> {
     let connect = || fixture.site.connect(&fixture.machine.https_address()).map(BufReader::new);
     let mut kept = connect()?;

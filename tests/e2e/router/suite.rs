@@ -1,4 +1,5 @@
-//! The suite `router`: unmodified clients, a certificate authority, a load balancer and a TLS scanner.
+//! The suite `router`: unmodified clients, a certificate authority, a load balancer and a TLS
+//! scanner.
 
 mod acme;
 

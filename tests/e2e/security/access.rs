@@ -75,7 +75,8 @@ impl Keys {
         format!("--{flag}={}", self.path(name).display())
     }
 
-    /// Starts a cluster that requires authentication, except on the read-only endpoints, which the tests poll.
+    /// Starts a cluster that requires authentication, except on the read-only endpoints, which the
+    /// tests poll.
     pub(crate) fn cluster(&self) -> Cluster {
         let master_flags = vec![
             self.flag("credentials", "known"),
@@ -141,8 +142,8 @@ fn master_requires_authentication() {
     assert_eq!(cluster.mezzo(&["ps"]).expect("mezzo should run").status.code(), Some(1));
 }
 
-/// Tests an attack: a principal that has learned another principal's `Mesos-Stream-Id` tries to remove that principal's
-/// framework.
+/// Tests an attack: a principal that has learned another principal's `Mesos-Stream-Id` tries to
+/// remove that principal's framework.
 #[test]
 fn rejects_stream_id_of_another_principal() {
     let keys = Keys::new();
@@ -192,8 +193,8 @@ fn pymesos_authenticates() {
 #[test]
 fn agent_authenticates_operators_and_executors() {
     let keys = Keys::new();
-    // Give the master the operator's credentials too. The CLI authenticates with the master to get an access token for
-    // the agent.
+    // Give the master the operator's credentials too. The CLI authenticates with the master to get
+    // an access token for the agent.
     let master_flags = vec![
         keys.flag("credentials", "known"),
         "--authenticate-http-readonly=false".to_owned(),
@@ -343,8 +344,8 @@ fn masters_authenticate_each_other() {
     let weights = masters.mezzo(&["weights", "list", &ops]).expect("mezzo should run");
     assert!(combined_output(&weights).contains("2.5"), "{}", combined_output(&weights));
 
-    // Only masters may call the replication service. The operator's valid credential gets PERMISSION_DENIED (7), and a
-    // wrong password gets UNAUTHENTICATED (16).
+    // Only masters may call the replication service. The operator's valid credential gets
+    // PERMISSION_DENIED (7), and a wrong password gets UNAUTHENTICATED (16).
     let path = "/mezzo.replicated_log.v1.ReplicatedLog/Messages";
     let other = masters.address((leader + 1) % 3).to_owned();
     let grpc = ("Content-Type", "application/grpc");
@@ -463,8 +464,8 @@ fn tls_encrypts_traffic_of_masters_agents_and_clients() {
         combined_output(&echo_output),
         cluster.logs()
     );
-    // The agent accepts plaintext only from local executors. The source address 127.0.0.2 stands in for a remote
-    // client.
+    // The agent accepts plaintext only from local executors. The source address 127.0.0.2 stands in
+    // for a remote client.
     let plaintext_url = format!("http://{}/api/v1/executor", cluster.agent_address());
     let post = ["--silent", "--include", "--header", "Content-Type: application/json", "--data"];
     for (source_ip, expected_text) in
@@ -482,8 +483,8 @@ fn tls_encrypts_traffic_of_masters_agents_and_clients() {
     assert!(refused.contains(" 401") && refused.contains("mesos-agent-readonly"), "{refused}");
 }
 
-/// Follows the documentation: enables TLS on one daemon at a time, while a task runs and clients with and without
-/// certificates keep working.
+/// Follows the documentation: enables TLS on one daemon at a time, while a task runs and clients
+/// with and without certificates keep working.
 #[test]
 fn enables_tls_without_downtime() {
     let certificates = Certificates::new();
@@ -549,8 +550,8 @@ fn enables_tls_without_downtime() {
     assert!(combined_output(&listed).contains("lasting"), "{}", combined_output(&listed));
 }
 
-/// An attacker with an agent's certificate must not be able to pose as a master, even after redirecting clients through
-/// DNS, ZooKeeper or a file.
+/// An attacker with an agent's certificate must not be able to pose as a master, even after
+/// redirecting clients through DNS, ZooKeeper or a file.
 #[test]
 fn rejects_master_with_agent_certificate() {
     let certificates = Certificates::new();
@@ -578,7 +579,8 @@ fn rejects_master_with_agent_certificate() {
 fn tls_works_with_curl_and_openssl() {
     let certificates = Certificates::new();
     let mut masters = Masters::prepare(1).expect("the master should be set up");
-    // Clients without a certificate authenticate with a password. Only `ops` may read flags and set weights.
+    // Clients without a certificate authenticate with a password. Only `ops` may read flags and set
+    // weights.
     let keys = Keys::new();
     let acls = r#"--acls={"permissive": false,
         "view_flags": [{"principals": {"values": ["ops"]}, "flags": {"type": "ANY"}}],

@@ -30,8 +30,8 @@ use crate::security::access::{Keys, TOKEN, combined_output};
 /// Basic authentication (RFC 7617) for `agent:a1`.
 const AGENT: &str = "Basic YWdlbnQ6YTE=";
 
-/// A fake agent, run by an attacker who has one agent's credential. It registers with the master, pretends to run
-/// tasks, and records the `Authorization` header of each request that it receives.
+/// A fake agent, run by an attacker who has one agent's credential. It registers with the master,
+/// pretends to run tasks, and records the `Authorization` header of each request that it receives.
 #[derive(Clone, Default)]
 struct Spy {
     authorizations: Arc<Mutex<Vec<String>>>,

@@ -1,6 +1,6 @@
-//! Calls every endpoint, call and service of master and agent three times: unauthenticated, as a principal without
-//! permissions, and as a principal with all permissions. The results must match the tables in
-//! `docs/security/endpoint-access.md`.
+//! Calls every endpoint, call and service of master and agent three times: unauthenticated, as a
+//! principal without permissions, and as a principal with all permissions. The results must match
+//! the tables in `docs/security/endpoint-access.md`.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
@@ -18,13 +18,15 @@ use crate::api::http::{HttpResponse, JSON, request_to};
 /// Basic authentication (RFC 7617) for `ops:o1` and `guest:g1`.
 const OPS: &str = "Basic b3BzOm8x";
 const GUEST: &str = "Basic Z3Vlc3Q6ZzE=";
-/// A token for the nonexistent executor `e` of framework `f` in container `c`, signed with HS256 and the key `secret`.
+/// A token for the nonexistent executor `e` of framework `f` in container `c`, signed with HS256
+/// and the key `secret`.
 const EXECUTOR_TOKEN: &str = "Bearer eyJhbGciOiJIUzI1NiJ9.eyJmaWQiOiJmIiwiZWlkIjoiZSIsImNpZCI6ImMifQ.inxFfVFk1XnCI0rG2HF9XUDGjVwp-Yl8MHV3mbj_xzM";
-/// A string that the test puts in all data that the unauthorized principal `guest` must not see, to detect leaks.
+/// A string that the test puts in all data that the unauthorized principal `guest` must not see, to
+/// detect leaks.
 const MARK: &str = "marker";
 
-/// A master and an agent whose ACLs authorize only the principal `ops`. A task, a weight, a quota and a maintenance
-/// schedule contain [`MARK`], so that the test can detect leaks.
+/// A master and an agent whose ACLs authorize only the principal `ops`. A task, a weight, a quota
+/// and a maintenance schedule contain [`MARK`], so that the test can detect leaks.
 struct Fixture {
     masters: Masters,
     cluster: Cluster,
@@ -32,7 +34,8 @@ struct Fixture {
     /// The flag that authenticates a CLI command as `ops`.
     as_ops: String,
     run_process: Child,
-    /// Ids of two frameworks that the test tears down: one through the v1 API, the other through `/teardown`.
+    /// Ids of two frameworks that the test tears down: one through the v1 API, the other through
+    /// `/teardown`.
     frameworks: [String; 2],
     /// Id of the framework that runs the task.
     task_framework: String,
@@ -99,8 +102,8 @@ impl Fixture {
             "update_maintenance_schedule": { "schedule": schedule } });
         let response = post("/api/v1", &update);
         assert_eq!((response.code, response.body()), (200, String::new()));
-        // Create frameworks for the teardown calls to remove. They disconnect right after subscribing, and their
-        // failover timeout keeps them registered.
+        // Create frameworks for the teardown calls to remove. They disconnect right after
+        // subscribing, and their failover timeout keeps them registered.
         let info = serde_json::json!({ "user": "root", "name": "away", "failover_timeout": 1000 });
         let subscribe =
             serde_json::json!({ "type": "SUBSCRIBE", "subscribe": { "framework_info": info } });
@@ -141,8 +144,9 @@ impl Fixture {
         fixture
     }
 
-    /// Sends a request to the master three times: unauthenticated, as `guest` and as an authorized caller. Returns the
-    /// outcomes as a row of the access table in `docs/security/endpoint-access.md`.
+    /// Sends a request to the master three times: unauthenticated, as `guest` and as an authorized
+    /// caller. Returns the outcomes as a row of the access table in
+    /// `docs/security/endpoint-access.md`.
     fn master_row(
         &self,
         label: &str,
@@ -174,11 +178,13 @@ impl Fixture {
             headers.extend(authorization.map(|authorization| ("Authorization", authorization)));
             outcome(request_to(address, method, path, &headers, body), kind)
         };
-        // The executor API accepts only executor tokens, so its authorized caller is an executor instead of `ops`.
+        // The executor API accepts only executor tokens, so its authorized caller is an executor
+        // instead of `ops`.
         let is_executor_api =
             path == "/api/v1/executor" || path.starts_with("/mezzo.v1.executor.Executor/");
         let authorized = if is_executor_api { EXECUTOR_TOKEN } else { OPS };
-        // The authorized caller goes last, because its request succeeds and may change the cluster's state.
+        // The authorized caller goes last, because its request succeeds and may change the
+        // cluster's state.
         let (anonymous, guest, ops) = (send(None), send(Some(GUEST)), send(Some(authorized)));
         assert!(ops.refusal.is_none(), "{label}: {}", ops.text);
         let cell = |result: &Outcome| match &result.refusal {
@@ -225,8 +231,8 @@ fn outcome(mut response: HttpResponse, kind: ResponseKind) -> Outcome {
     let text = match kind {
         ResponseKind::Stream if response.code == 200 => response.chunk(),
         ResponseKind::GrpcStream if status_refusal.is_none() => {
-            // The stream may start with the ten-byte result of the SUBSCRIBE call. Read more than that, so that the
-            // first event is included.
+            // The stream may start with the ten-byte result of the SUBSCRIBE call. Read more than
+            // that, so that the first event is included.
             let mut events = Vec::new();
             while events.len() <= 10 {
                 events.extend(response.chunk());
@@ -316,8 +322,8 @@ fn mutating_calls(fixture: &Fixture) -> Vec<(Type, serde_json::Value)> {
     mutations
 }
 
-/// Returns the state-changing requests for Mesos' legacy endpoints. Their bodies come from the v1 calls in
-/// `mutations`, so they change nothing beyond what those calls change later in the test.
+/// Returns the state-changing requests for Mesos' legacy endpoints. Their bodies come from the v1
+/// calls in `mutations`, so they change nothing beyond what those calls change later in the test.
 #[expect(deprecated, reason = "old endpoints mean what old calls mean")]
 fn legacy_requests(
     fixture: &Fixture,
@@ -327,8 +333,8 @@ fn legacy_requests(
         let found = mutations.iter().find(|(kind, _)| *kind == call_type);
         found.expect("the call type should be listed").1[name].to_string()
     };
-    // These form-encoded requests name a nonexistent agent, so they change nothing. They still test authorization,
-    // which the master checks before it looks up the agent.
+    // These form-encoded requests name a nonexistent agent, so they change nothing. They still test
+    // authorization, which the master checks before it looks up the agent.
     let form = |call_type: Type, name: &str| {
         format!("slaveId=nobody&{name}={}", field_json(call_type, name))
     };
@@ -354,8 +360,9 @@ fn framed(message: &impl Message) -> Vec<u8> {
     [&[0], &length[..], &bytes].concat()
 }
 
-/// Calls each master endpoint and returns the rows of the access table in `docs/security/endpoint-access.md`. Read-only calls
-/// run first, because the mutating calls would change their results.
+/// Calls each master endpoint and returns the rows of the access table in
+/// `docs/security/endpoint-access.md`. Read-only calls run first, because the mutating calls would
+/// change their results.
 fn master_table(fixture: &Fixture) -> Vec<String> {
     let mut rows = Vec::new();
     for path in [
@@ -519,7 +526,8 @@ fn master_table(fixture: &Fixture) -> Vec<String> {
     rows
 }
 
-/// Calls each agent endpoint and returns the rows of the access table in `docs/security/endpoint-access.md`.
+/// Calls each agent endpoint and returns the rows of the access table in
+/// `docs/security/endpoint-access.md`.
 fn agent_table(fixture: &Fixture) -> Vec<String> {
     use v1::agent::call::Type;
     let address = fixture.cluster.agent_address();
@@ -574,7 +582,8 @@ fn agent_table(fixture: &Fixture) -> Vec<String> {
         (Type::RemoveContainer, child("child")),
         (Type::ReadFile, serde_json::json!({ "path": format!("{sandbox}/stdout"), "offset": 0 })),
     ];
-    // The other call types are deprecated, take a stream, or are for features that this agent does not have.
+    // The other call types are deprecated, take a stream, or are for features that this agent does
+    // not have.
     for kind in (1..=13)
         .chain([17, 19, 20, 22, 23, 24, 25, 26, 31])
         .filter_map(|number| Type::try_from(number).ok())
@@ -663,7 +672,8 @@ fn assert_documented(section: &str, table: &[String]) {
 #[test]
 fn endpoint_access_matches_documented_tables() {
     let fixture = Fixture::new();
-    // Test the agent's endpoints first, because some of the calls to the master shut the agent down.
+    // Test the agent's endpoints first, because some of the calls to the master shut the agent
+    // down.
     let agent_rows = agent_table(&fixture);
     let master_rows = master_table(&fixture);
     assert_documented("Master", &master_rows);

@@ -72,7 +72,8 @@ async fn plugin_authorizes_calls_and_resolves_secrets() {
 #[derive(Default)]
 struct SilentResolver {
     requests: AtomicUsize,
-    /// Counts the pending requests by its reference count: each request holds a clone until the agent cancels it.
+    /// Counts the pending requests by its reference count: each request holds a clone until the
+    /// agent cancels it.
     pending: Arc<()>,
 }
 

@@ -26,7 +26,8 @@ fn assert_fails(user: &Machine, command: &str, expected: &str) {
     assert!(error.contains(expected), "{command}: {error}");
 }
 
-/// Sends a request with the user's certificate, to bypass the lookups of `mezzo`. Returns the body and the status.
+/// Sends a request with the user's certificate, to bypass the lookups of `mezzo`. Returns the body
+/// and the status.
 fn request(user: &Machine, url: &str, body: Option<&Value>) -> Result<String> {
     let context = user.rows(&["context", "ls"])?.remove(0);
     let name = context["name"].as_str().context("no context")?;

@@ -1,4 +1,5 @@
-//! Secrets must reach the task, but must not appear in any response, log or file of masters and agents.
+//! Secrets must reach the task, but must not appear in any response, log or file of masters and
+//! agents.
 
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
@@ -24,7 +25,8 @@ fn has_secret(bytes: &[u8]) -> bool {
     [INLINE_SECRET, STORED_SECRET, INLINE_SECRET_BASE64].iter().any(|secret| text.contains(secret))
 }
 
-/// Collects all files below `directory` that contain a secret. Files deleted during the scan are skipped.
+/// Collects all files below `directory` that contain a secret. Files deleted during the scan are
+/// skipped.
 fn find_files_with_secrets(directory: &Path, found: &mut Vec<String>) {
     for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
         let path = entry.path();
@@ -50,7 +52,8 @@ async fn secrets_are_visible_only_to_task() {
     let options = Options {
         master_flags: vec![key],
         agent_flags: vec![format!("--secrets={}", secrets_dir.path().display())],
-        // Leaks are most likely in rarely read log lines, so enable all of them, also for libraries.
+        // Leaks are most likely in rarely read log lines, so enable all of them, also for
+        // libraries.
         environment: vec![("RUST_LOG".to_owned(), "trace".to_owned())],
         ..Options::default()
     };
@@ -105,8 +108,8 @@ async fn secrets_are_visible_only_to_task() {
         .output();
     assert!(!has_secret(&environments.expect("the command should run").stdout));
 
-    // No file of master or agent may contain a secret. Kill and restart both first, to also cover the files that they
-    // write during recovery.
+    // No file of master or agent may contain a secret. Kill and restart both first, to also cover
+    // the files that they write during recovery.
     cluster.kill_agent().expect("the agent should be killed");
     cluster.start_agent().expect("the agent should start");
     cluster.kill_master().expect("the master should be killed");

@@ -49,7 +49,8 @@ fn developer_deploys_a_secret_that_only_its_tasks_can_read() -> Result<()> {
     Ok(())
 }
 
-/// Creates an app from a private image, which exits if its password is wrong. Returns the id of its task.
+/// Creates an app from a private image, which exits if its password is wrong. Returns the id of its
+/// task.
 fn deploy(ann: &Machine, registry: &Registry) -> Result<String> {
     let image = registry.push_busybox("db", "", &[])?;
     ann.run_with_input(&["secret", "login", registry.address(), "--username", "me"], "secret\n")?;

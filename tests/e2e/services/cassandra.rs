@@ -13,7 +13,8 @@ mod suite {
 
     const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/services");
     const CLIENT: &str = "cassandra_client.py";
-    /// The fixed port gives each node its own agent. Without hints, only a repair delivers missed writes.
+    /// The fixed port gives each node its own agent. Without hints, only a repair delivers missed
+    /// writes.
     const DATACENTER: &str = "--set cql_port=9042 --set settings=hinted_handoff_enabled=false";
 
     fn interpreter() -> Result<PathBuf> {

@@ -12,7 +12,8 @@ pub fn trusted_file(cluster: &ServiceCluster) -> PathBuf {
     cluster.master.directory().join("trusted.pem")
 }
 
-/// Stores a new self-signed certificate for 127.0.0.1 as the service's secret `tls`. Returns the file to trust.
+/// Stores a new self-signed certificate for 127.0.0.1 as the service's secret `tls`. Returns the
+/// file to trust.
 pub fn store(cluster: &ServiceCluster, service: &str) -> Result<PathBuf> {
     let issued = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?;
     let secret = issued.cert.pem() + &issued.signing_key.serialize_pem();

@@ -9,7 +9,8 @@ use mezzo_tests_harness::{ServiceCluster, ServiceOptions, output, python};
 use super::ledger::Ledger;
 use super::{certificates, faults, nodes, waits_because};
 
-/// The agents share loopback. On other addresses, Elasticsearch demands more open files than some test machines allow.
+/// The agents share loopback. On other addresses, Elasticsearch demands more open files than some
+/// test machines allow.
 fn start(flags: &str) -> Result<(ServiceCluster, Ledger)> {
     let install = Path::new(env!("CARGO_MANIFEST_DIR")).join("services/elasticsearch_install.sh");
     let python = python("elasticsearch-client", &install)?;

@@ -1,4 +1,5 @@
-//! The faults that every system must survive. `kind` is a node type. Writes must resume after each fault.
+//! The faults that every system must survive. `kind` is a node type. Writes must resume after each
+//! fault.
 
 use anyhow::{Context, Result, ensure};
 use mezzo_tests_harness::ServiceCluster;
@@ -8,7 +9,8 @@ use serde_json::Value;
 use super::ledger::Ledger;
 use super::{all_nodes, leader, nodes, waits_because};
 
-/// Injects all faults. `setting` is a `NAME=VALUE` that restarts the nodes of the type. Needs a spare agent.
+/// Injects all faults. `setting` is a `NAME=VALUE` that restarts the nodes of the type. Needs a
+/// spare agent.
 pub fn survive_all(
     cluster: &mut ServiceCluster,
     ledger: &mut Ledger,
@@ -42,7 +44,8 @@ pub fn kill_scheduler_during_update(
 
 pub fn kill(cluster: &ServiceCluster, ledger: &mut Ledger, victims: &[Value]) -> Result<()> {
     for node in victims {
-        // A deposed leader may have just exited by itself. `recover` checks that every task has ended.
+        // A deposed leader may have just exited by itself. `recover` checks that every task has
+        // ended.
         let _ = cluster.signal(node, Signal::SIGKILL);
     }
     recover(cluster, ledger, victims, "task")

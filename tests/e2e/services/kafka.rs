@@ -71,7 +71,8 @@ fn partitions(endpoints: &str) -> Result<Vec<Vec<(u32, String)>>> {
     Ok(serde_json::from_slice(&output.stdout)?)
 }
 
-/// Checks that the topic uses exactly the `brokers`, and that each partition is in as many racks as possible.
+/// Checks that the topic uses exactly the `brokers`, and that each partition is in as many racks as
+/// possible.
 fn assert_placement(cluster: &ServiceCluster, brokers: &[u32], replicas: usize) -> Result<()> {
     let endpoints = cluster.endpoints("events")?.to_string();
     let partitions = cluster.as_client(|| partitions(&endpoints))?;
@@ -89,7 +90,8 @@ fn assert_placement(cluster: &ServiceCluster, brokers: &[u32], replicas: usize) 
     Ok(())
 }
 
-/// Returns the directory in `/proc` of the thread with which the first broker follows the controllers.
+/// Returns the directory in `/proc` of the thread with which the first broker follows the
+/// controllers.
 fn raft_thread(cluster: &ServiceCluster, status: &Value) -> Option<PathBuf> {
     let pids = cluster.processes(nodes(status, "broker").first()?).ok()?;
     let threads = pids.into_iter().flat_map(|pid| fs::read_dir(format!("/proc/{pid}/task")));

@@ -11,12 +11,15 @@ use parking_lot::Mutex;
 
 /// The route of the web app.
 pub(super) const HOST: &str = "shop.example.org";
-/// Pause between two orders. Each order starts two processes, so a higher rate would starve a small machine.
+/// Pause between two orders. Each order starts two processes, so a higher rate would starve a small
+/// machine.
 const ORDER_INTERVAL: Duration = Duration::from_millis(100);
-/// Number of consecutive confirmations that show a working shop: one for each of three routers and three instances.
+/// Number of consecutive confirmations that show a working shop: one for each of three routers and
+/// three instances.
 const STREAK: usize = 9;
 
-/// An order's number, and the error if the customer got no confirmation. Such an order may be stored nevertheless.
+/// An order's number, and the error if the customer got no confirmation. Such an order may be
+/// stored nevertheless.
 struct Order {
     number: u64,
     error: Option<String>,
@@ -51,7 +54,8 @@ impl Customers {
         self.wait_until_served().map(drop)
     }
 
-    /// Waits until the shop confirms new orders without a failure. Returns the position after these orders.
+    /// Waits until the shop confirms new orders without a failure. Returns the position after these
+    /// orders.
     pub(super) fn wait_until_served(&self) -> Result<Mark> {
         let start = self.orders.lock().len();
         let served = eventually("confirmed orders", || {

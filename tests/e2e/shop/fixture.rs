@@ -50,7 +50,8 @@ impl Shop {
         })
     }
 
-    /// Runs a `mezzo` command as the developer, and returns its stdout. Spaces separate the arguments.
+    /// Runs a `mezzo` command as the developer, and returns its stdout. Spaces separate the
+    /// arguments.
     pub(super) fn run(&self, command: &str) -> Result<String> {
         self.machines.laptop.run(&words(command))
     }
@@ -65,8 +66,8 @@ impl Shop {
         Ok(serde_json::from_str(&self.run(&format!("{command} --output json"))?)?)
     }
 
-    /// Returns the rows of `mezzo ps` for the running tasks of an app. The master knows them even if the scheduler
-    /// does not.
+    /// Returns the rows of `mezzo ps` for the running tasks of an app. The master knows them even
+    /// if the scheduler does not.
     pub(super) fn tasks(&self, app: &str) -> Result<Vec<Value>> {
         let mut rows = self.machines.laptop.rows(&["ps"])?;
         rows.retain(|row| row["name"] == format!("{app}.shop") && row["state"] == "TASK_RUNNING");

@@ -1,4 +1,5 @@
-//! The machines of the suites `shop` and `upgrade`, set up by `mezzo cluster` with default settings.
+//! The machines of the suites `shop` and `upgrade`, set up by `mezzo cluster` with default
+//! settings.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -49,7 +50,8 @@ impl Machines {
         Ok(file)
     }
 
-    /// Kills the masters with their schedulers, and deletes their data. Only the first master keeps its `/etc/mezzo`.
+    /// Kills the masters with their schedulers, and deletes their data. Only the first master keeps
+    /// its `/etc/mezzo`.
     pub(super) fn lose_masters(&mut self) -> Result<()> {
         self.cluster.first.kill();
         fs::remove_dir_all(self.cluster.first.master_work_dir())?;
@@ -62,7 +64,8 @@ impl Machines {
         Ok(())
     }
 
-    /// Follows `docs/operations/disaster-recovery.md`: restores the first master, and joins the other masters again.
+    /// Follows `docs/operations/disaster-recovery.md`: restores the first master, and joins the
+    /// other masters again.
     pub(super) fn restore_masters(&mut self, backup: &Path) -> Result<()> {
         let first = &mut self.cluster.first;
         let work_dir = format!("--work-dir={}", first.master_work_dir().display());

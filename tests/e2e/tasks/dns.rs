@@ -13,7 +13,8 @@ use nix::sys::signal::Signal;
 use crate::framework::{Probe, task};
 use crate::images::succeeded;
 
-/// Runs `dig` against the first or second agent of the machine. Returns the sorted answers, or `None` without a response.
+/// Runs `dig` against the first or second agent of the machine. Returns the sorted answers, or
+/// `None` without a response.
 fn dig(agent: u8, arguments: &str) -> Option<String> {
     let mut dig = Command::new("dig");
     dig.args(["+short", "+tries=1", &format!("@127.0.53.{agent}")]).args(arguments.split(' '));
@@ -135,7 +136,8 @@ async fn cached_answers_outlast_the_master_and_its_uninformed_successor() {
     };
     second.wait("the answer to become stale", is_stale).unwrap();
 
-    // The added address proves that the new master has answered, although the task's agent has not reported to it.
+    // The added address proves that the new master has answered, although the task's agent has not
+    // reported to it.
     cluster.start_master().unwrap();
     wait_for(&mut second, 2, "db.probe.mesos", "192.0.2.1");
     publish(&cluster, &probe, vec![name("web", &["web"], &["192.0.2.2"])], Vec::new()).await;

@@ -1,5 +1,5 @@
-//! GPU isolation: each GPU is assigned whole to one task. The GPUs here are device nodes without a driver, so a
-//! permitted open fails with ENXIO and a denied open with EPERM.
+//! GPU isolation: each GPU is assigned whole to one task. The GPUs here are device nodes without a
+//! driver, so a permitted open fails with ENXIO and a denied open with EPERM.
 
 use std::path::Path;
 
@@ -11,12 +11,13 @@ use nix::sys::stat::{Mode, SFlag, makedev, mknod};
 use crate::framework::{Probe, scalar, task};
 
 const ISOLATION: &str = "cpu,memory,pids,namespaces,devices,gpus";
-/// The major device number of NVIDIA GPUs. The numbers in `MINORS` are high, so that they do not belong to real GPUs.
+/// The major device number of NVIDIA GPUs. The numbers in `MINORS` are high, so that they do not
+/// belong to real GPUs.
 const MAJOR: u64 = 195;
 const MINORS: [u64; 2] = [240, 241];
 
-/// Task script that records the GPU device nodes that it may open, and the GPUs in `MEZZO_GPUS`. It repeats this when
-/// the file `again` appears.
+/// Task script that records the GPU device nodes that it may open, and the GPUs in `MEZZO_GPUS`. It
+/// repeats this when the file `again` appears.
 const REPORT_GPUS: &str = r#"
 look() {
     for gpu in gpu0 gpu1; do
@@ -48,8 +49,8 @@ fn cluster(ebpf: &str) -> Cluster {
     cluster
 }
 
-/// Reads the report file that a test task wrote. Returns the GPU device nodes that the task may open, and the GPUs
-/// assigned to it.
+/// Reads the report file that a test task wrote. Returns the GPU device nodes that the task may
+/// open, and the GPUs assigned to it.
 fn gpu_report(cluster: &mut Cluster, task: &str, phase: &str) -> (Vec<String>, Vec<String>) {
     let path = cluster.directory().join(format!("{task}.{phase}"));
     let text = cluster.wait("a task to report its GPUs", |_| std::fs::read_to_string(&path).ok());
@@ -101,8 +102,8 @@ async fn check_gpu_isolation(ebpf: &str) {
         (gpu_report(&mut cluster, "one", "first"), gpu_report(&mut cluster, "two", "first"));
     assert!(one.1.len() == 1 && two.1.len() == 1 && one.1 != two.1, "{one:?} {two:?}");
     let none = gpu_report(&mut cluster, "none", "first");
-    // The agent can deny access to a GPU only with eBPF or the cgroup v1 devices controller. Without either, every task
-    // can open both GPUs.
+    // The agent can deny access to a GPU only with eBPF or the cgroup v1 devices controller.
+    // Without either, every task can open both GPUs.
     let is_enforced = ebpf == "auto" || Path::new("/sys/fs/cgroup/devices").is_dir();
     if is_enforced {
         assert_eq!((&one.0, &two.0), (&one.1, &two.1));
@@ -145,8 +146,8 @@ async fn gpu_is_exclusive_to_one_task_without_ebpf() {
     check_gpu_isolation("off").await;
 }
 
-/// The master offers a task's GPU again as soon as the task ends, possibly before the agent has destroyed the task's
-/// container. The next task must then wait for the GPU instead of failing.
+/// The master offers a task's GPU again as soon as the task ends, possibly before the agent has
+/// destroyed the task's container. The next task must then wait for the GPU instead of failing.
 #[test]
 fn consecutive_tasks_reuse_gpus() {
     let mut cluster = cluster("auto");

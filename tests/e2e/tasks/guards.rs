@@ -12,8 +12,8 @@ use nix::sys::stat::{Mode, SFlag, makedev, mknod};
 
 use crate::framework::{Probe, task};
 
-/// Start of the Python test scripts. It moves the process into a new cgroup two levels below the task's cgroup v2, and
-/// defines helpers that report the result of `bind`.
+/// Start of the Python test scripts. It moves the process into a new cgroup two levels below the
+/// task's cgroup v2, and defines helpers that report the result of `bind`.
 const PYTHON_PRELUDE: &str = "
 import errno, os, socket, sys, time
 own = [line[3:].strip() for line in open('/proc/self/cgroup') if line.startswith('0::')][0]
@@ -33,8 +33,8 @@ fn python(program: &str) -> [String; 3] {
     ["python3".to_owned(), "-c".to_owned(), format!("{PYTHON_PRELUDE}{program}")]
 }
 
-/// Agent flag that leaves out the `confinement` isolator, which would prevent the tasks of these tests from creating
-/// cgroups.
+/// Agent flag that leaves out the `confinement` isolator, which would prevent the tasks of these
+/// tests from creating cgroups.
 const ISOLATION: &str = "--isolation=cpu,memory,pids,namespaces,ports,devices";
 
 fn enforcing(extra_flags: &[&str]) -> Options {
@@ -85,7 +85,8 @@ async fn only_owning_task_can_bind_port() {
         .expect("the wait should succeed");
     assert_eq!(probe.terminal_status("owner"), None);
 
-    // The default policy only counts and logs violations, because Mesos workloads bind arbitrary ports.
+    // The default policy only counts and logs violations, because Mesos workloads bind arbitrary
+    // ports.
     let unconfined = Options { agent_flags: vec![ISOLATION.to_owned()], ..Options::default() };
     let mut cluster = Cluster::start(unconfined).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
@@ -96,8 +97,8 @@ async fn only_owning_task_can_bind_port() {
         .expect("the wait should succeed");
 }
 
-/// A task tries in a loop to bind a port that it was not allocated. Every attempt must fail, even while the agent is
-/// stopped, dead or recovering.
+/// A task tries in a loop to bind a port that it was not allocated. Every attempt must fail, even
+/// while the agent is stopped, dead or recovering.
 #[tokio::test]
 async fn port_enforcement_continues_without_agent() {
     let mut cluster = Cluster::start(enforcing(&[])).expect("the cluster should start");
@@ -134,8 +135,8 @@ async fn port_enforcement_continues_without_agent() {
         cluster.start_agent().expect("the agent should restart");
         wait_for_attempts(&mut cluster);
     }
-    // Restart the agent with `--ports-policy=observe`, which allows the bind. The task `prober` expects every bind to
-    // be denied, so it then fails.
+    // Restart the agent with `--ports-policy=observe`, which allows the bind. The task `prober`
+    // expects every bind to be denied, so it then fails.
     cluster.end_agent(Signal::SIGTERM).expect("the agent should exit");
     wait_for_attempts(&mut cluster);
     cluster.options().agent_flags = vec!["--ports-policy=observe".to_owned()];
@@ -152,8 +153,8 @@ async fn port_enforcement_continues_without_agent() {
         .expect("the wait should succeed");
 }
 
-/// Creates a character device node, and checks that opening it outside a task does not fail with EPERM. The device
-/// itself need not exist on this machine.
+/// Creates a character device node, and checks that opening it outside a task does not fail with
+/// EPERM. The device itself need not exist on this machine.
 fn create_device_node(path: &Path, minor: u64) {
     let mode = Mode::from_bits_truncate(0o666);
     mknod(path, SFlag::S_IFCHR, mode, makedev(10, minor)).expect("mknod should succeed");
@@ -227,8 +228,8 @@ async fn link_of_another_user_in_bpffs_does_not_disable_ebpf() {
     assert!(metrics.contains(r#"mezzo_ebpf_feature{feature="ports"} 1"#), "{}", cluster.logs());
 }
 
-/// If eBPF is unavailable, the agent logs the reason once and still runs tasks. With `--ports-policy=enforce`, which
-/// needs eBPF, it refuses to start.
+/// If eBPF is unavailable, the agent logs the reason once and still runs tasks. With
+/// `--ports-policy=enforce`, which needs eBPF, it refuses to start.
 #[tokio::test]
 async fn agent_without_ebpf_runs_tasks_but_rejects_enforce_policy() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
@@ -237,7 +238,8 @@ async fn agent_without_ebpf_runs_tasks_but_rejects_enforce_policy() {
     probe.until_running("stays").await;
     assert_eq!(cluster.ebpf_container_count(), 1);
 
-    // Make eBPF unavailable: this directory is not a bpffs, and the agent mounts a bpffs only on an empty directory.
+    // Make eBPF unavailable: this directory is not a bpffs, and the agent mounts a bpffs only on an
+    // empty directory.
     let bpffs = format!("--bpffs={}", cluster.directory().display());
     let restart = |cluster: &mut Cluster, flags: &[&str]| {
         cluster.kill_agent().expect("the agent should be killed");
@@ -253,7 +255,8 @@ async fn agent_without_ebpf_runs_tasks_but_rejects_enforce_policy() {
     assert!(metrics.contains(r#"mezzo_ebpf_feature{feature="ports"} 0"#), "{metrics}");
 
     for no_ebpf_flag in [&bpffs, "--ebpf=off"] {
-        // The agent must exit with an error. If it exits early, `restart` itself fails; otherwise wait for the exit.
+        // The agent must exit with an error. If it exits early, `restart` itself fails; otherwise
+        // wait for the exit.
         if restart(&mut cluster, &[no_ebpf_flag, "--ports-policy=enforce"]).is_ok() {
             assert!(!cluster.wait_for_agent_exit().expect("the agent should exit").success());
         }
@@ -263,8 +266,8 @@ async fn agent_without_ebpf_runs_tasks_but_rejects_enforce_policy() {
         cluster.start_agent().expect("the agent should restart");
     }
 
-    // After a restart with `--ebpf=off`, running tasks keep their restrictions. The eBPF programs that the previous
-    // agent process loaded are removed only once no task runs.
+    // After a restart with `--ebpf=off`, running tasks keep their restrictions. The eBPF programs
+    // that the previous agent process loaded are removed only once no task runs.
     cluster
         .wait("accounts", |cluster| (cluster.ebpf_container_count() == 1).then_some(()))
         .expect("the wait should succeed");

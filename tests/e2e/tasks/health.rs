@@ -1,4 +1,5 @@
-//! Health checks and general checks: reporting, killing unhealthy tasks, and surviving agent restarts.
+//! Health checks and general checks: reporting, killing unhealthy tasks, and surviving agent
+//! restarts.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -153,8 +154,8 @@ async fn health_checks_survive_agent_restart() {
     assert_eq!((final_status.state(), final_status.healthy), (TaskState::TaskKilled, Some(false)));
 }
 
-/// Returns the command of a web server. `/health` and `/ready` return 200 while a file of that name exists, and 503
-/// otherwise.
+/// Returns the command of a web server. `/health` and `/ready` return 200 while a file of that name
+/// exists, and 503 otherwise.
 fn web_server(switches: &str) -> String {
     format!(
         "exec python3 -c \"
@@ -218,7 +219,8 @@ async fn http_checks_report_health_and_readiness() {
 
 #[tokio::test]
 async fn tcp_check_fails_without_listener() {
-    // Avoid the default port range. A server of a concurrent test could listen there and make the check succeed.
+    // Avoid the default port range. A server of a concurrent test could listen there and make the
+    // check succeed.
     let resources = "cpus:64;mem:65536;disk:65536;ports:[30900-30999]".to_owned();
     let cluster = Cluster::start(Options { resources, ..Options::default() })
         .expect("the cluster should start");

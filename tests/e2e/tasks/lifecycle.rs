@@ -11,8 +11,8 @@ use mezzo_tests_harness::{Cluster, Options, assert_becomes};
 use super::sandbox::sandboxes;
 use crate::framework::{Probe, task};
 
-/// Runs 200 tasks at once. Each must finish exactly once, have its own cgroups, namespaces and sandbox, and leave only
-/// its sandbox behind.
+/// Runs 200 tasks at once. Each must finish exactly once, have its own cgroups, namespaces and
+/// sandbox, and leave only its sandbox behind.
 #[tokio::test]
 async fn two_hundred_isolated_tasks_each_finish_once() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
@@ -28,7 +28,8 @@ async fn two_hundred_isolated_tasks_each_finish_once() {
             (0..200).all(|n| probe.terminal_status(&format!("t.{n}")).is_some())
         })
         .await;
-    // Run one more task as a barrier: any duplicate update of the 200 tasks would arrive before this task ends.
+    // Run one more task as a barrier: any duplicate update of the 200 tasks would arrive before
+    // this task ends.
     probe.run(task("after").shell("true")).await;
     let mut containers = BTreeSet::new();
     for n in 0..200 {
@@ -54,8 +55,8 @@ async fn two_hundred_isolated_tasks_each_finish_once() {
         let lines: Vec<_> = output.lines().map(str::to_owned).collect();
         assert!(lines.len() >= 6, "{id}: {output:?}");
         assert!(lines[5].contains("/runs/"), "the task should run in its sandbox: {output}");
-        // Tell the containers apart by cgroup and sandbox. The inode number of the PID namespace is not unique, because
-        // the kernel reuses the numbers of destroyed namespaces.
+        // Tell the containers apart by cgroup and sandbox. The inode number of the PID namespace is
+        // not unique, because the kernel reuses the numbers of destroyed namespaces.
         containers.insert((lines[4].clone(), lines[5].clone()));
         let host = std::fs::read_link("/proc/self/ns/pid").expect("the link should be readable");
         assert_ne!(lines[0], host.to_string_lossy(), "the task should have its own PID namespace");
@@ -103,7 +104,8 @@ async fn exit_codes_and_signals_are_exact() {
         cluster.count_log_lines(mezzo_tests_harness::Daemon::Agent, "could not launch a container"),
         2
     );
-    // The spans name the task in the lines about its launch and its failure, and the master in the registration.
+    // The spans name the task in the lines about its launch and its failure, and the master in the
+    // registration.
     let count = |text| cluster.count_log_lines(mezzo_tests_harness::Daemon::Agent, text);
     assert!(count(r#" executor="none"}"#) >= 2);
     assert!(count("INFO agent_link{master=") >= 1);
@@ -215,7 +217,8 @@ async fn memory_limit_kills_task_and_is_reported() {
 async fn cpu_limit_throttles_task() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
-    // Burns half a second of CPU time after startup (50 ticks, proc(5)) and prints its start and end times.
+    // Burns half a second of CPU time after startup (50 ticks, proc(5)) and prints its start and
+    // end times.
     const BURN: &str = "used() { read a b c d e f g h i j k l m user system rest < /proc/self/stat; \
         ticks=$((user + system)); }; read began _ < /proc/uptime; used; before=$ticks; \
         while used; [ $((ticks - before)) -lt 50 ]; do :; done; \
@@ -226,8 +229,8 @@ async fn cpu_limit_throttles_task() {
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     let times = Vec::from_iter(text.split_whitespace().map(|word| word.parse::<f64>()));
     let [Ok(began), Ok(ended)] = times[..] else { panic!("{text}") };
-    // At 0.2 CPUs, 0.5 s of CPU time takes 2.5 s. Allow slightly less, because the task may run unthrottled in its
-    // first and last CFS period.
+    // At 0.2 CPUs, 0.5 s of CPU time takes 2.5 s. Allow slightly less, because the task may run
+    // unthrottled in its first and last CFS period.
     assert!(
         ended - began > 2.2,
         "0.5 s of CPU time took only {:.2} s of wall time; the task was not throttled",
@@ -235,8 +238,9 @@ async fn cpu_limit_throttles_task() {
     );
 }
 
-/// Tests an attack: a task ignores SIGTERM and has a kill grace period of 2^63 ns, so that it outlives its framework.
-/// As long as the task runs, it must stay visible, and its resources must not go to another task.
+/// Tests an attack: a task ignores SIGTERM and has a kill grace period of 2^63 ns, so that it
+/// outlives its framework. As long as the task runs, it must stay visible, and its resources must
+/// not go to another task.
 #[tokio::test]
 async fn task_with_endless_grace_period_is_accounted_for_until_teardown_ends_it() {
     let resources = "cpus:1;mem:1024;disk:1024".to_owned();

@@ -1,4 +1,5 @@
-//! The instances of `mezzo run` on two agents: spreading, constraints, and commands for all instances.
+//! The instances of `mezzo run` on two agents: spreading, constraints, and commands for all
+//! instances.
 
 use mezzo_tests_harness::{Cluster, Options};
 use serde_json::Value;

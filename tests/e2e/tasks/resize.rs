@@ -28,7 +28,8 @@ fn settings(cgroups: Vec<PathBuf>, files: &[&str]) -> Vec<u64> {
     values
 }
 
-/// Returns the lowest CPU limit and the lowest memory limit of the containers with processes. A pod itself has none.
+/// Returns the lowest CPU limit and the lowest memory limit of the containers with processes. A pod
+/// itself has none.
 fn limits(cluster: &Cluster) -> [f64; 2] {
     let mut cgroups = cluster.container_cgroups();
     cgroups.retain(|cgroup| !settings(vec![cgroup.clone()], &["cgroup.procs"]).is_empty());

@@ -72,8 +72,8 @@ fn metric(cluster: &Cluster, name: &str) -> f64 {
     metrics[name].as_f64().unwrap_or_else(|| panic!("no {name}"))
 }
 
-/// A task writes numbered lines while its output is rotated. The files, `mezzo logs -f` and a later `mezzo logs` must
-/// each have every line once, in order.
+/// A task writes numbered lines while its output is rotated. The files, `mezzo logs -f` and a later
+/// `mezzo logs` must each have every line once, in order.
 #[tokio::test]
 async fn rotation_does_not_lose_or_duplicate_lines() {
     let flags = ["--task-log-max-size", "256KB", "--task-log-files", "100"];
@@ -97,7 +97,8 @@ async fn rotation_does_not_lose_or_duplicate_lines() {
     let expected: Vec<u8> =
         (1..=1_200_000).flat_map(|number| format!("line {number}\n").into_bytes()).collect();
     let sandbox = sandboxes(&cluster, "writer").pop().expect("a sandbox should exist");
-    // Poll until the files are complete. On a slow disk, log rotation may still be creating and renaming them.
+    // Poll until the files are complete. On a slow disk, log rotation may still be creating and
+    // renaming them.
     let complete = |_: &Cluster| {
         let read_rotated = |number| std::fs::read(sandbox.join(format!("stdout.{number}")));
         let mut contents = Vec::from_iter((1..).map_while(|number| read_rotated(number).ok()));
@@ -131,8 +132,8 @@ async fn output_is_bounded_and_follower_survives_agent_restart() {
     let mut cluster = Cluster::start(options(&flags)).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     let go_file = cluster.directory().join("go");
-    // Before each write, the task waits for a file that the test creates once `mezzo logs -f` has caught up. Log
-    // rotation therefore only deletes output that was already read.
+    // Before each write, the task waits for a file that the test creates once `mezzo logs -f` has
+    // caught up. Log rotation therefore only deletes output that was already read.
     let script = format!(
         "for i in 1 2 3 4 5; do while [ ! -e {go}.$i ]; do sleep 0.02; done; \
          head -c 60000 /dev/zero | tr '\\0' a; done; \
@@ -184,7 +185,8 @@ async fn gc_removes_only_sandboxes_of_ended_tasks() {
             "the sandbox should be kept until the GC delay has passed"
         );
     }
-    // Poll, because the agent schedules a sandbox for removal only after it has sent the task's terminal update.
+    // Poll, because the agent schedules a sandbox for removal only after it has sent the task's
+    // terminal update.
     let scheduled =
         |cluster: &Cluster| (metric(cluster, "gc/path_removals_pending") >= 2.0).then_some(());
     cluster

@@ -6,8 +6,8 @@ use serde_json::Value;
 
 use crate::framework::{Probe, task};
 
-/// Task that sends itself 1000 UDP datagrams of 500 bytes each, followed by 1 MiB over TCP. It then tries to bind a
-/// port that it was not allocated, and sleeps.
+/// Task that sends itself 1000 UDP datagrams of 500 bytes each, followed by 1 MiB over TCP. It then
+/// tries to bind a port that it was not allocated, and sleeps.
 const TRAFFIC: &str = r#"exec perl -MSocket -e '
     socket(my $datagrams, PF_INET, SOCK_DGRAM, 0) or die $!;
     bind($datagrams, sockaddr_in(0, INADDR_LOOPBACK)) or die $!;
@@ -105,7 +105,8 @@ fn metric(metrics: &str, prefix: &str) -> Option<f64> {
 
 #[tokio::test]
 async fn ebpf_counters_are_exact() {
-    // Allow the task to bind ephemeral ports (port 0). Fixed ports could collide with those of concurrent tests.
+    // Allow the task to bind ephemeral ports (port 0). Fixed ports could collide with those of
+    // concurrent tests.
     let flags = ["--ports-policy=enforce", "--ports-allow-ephemeral"].map(str::to_owned);
     let options = Options { agent_flags: flags.to_vec(), ..Options::default() };
     let mut cluster = Cluster::start(options).expect("the cluster should start");
@@ -128,8 +129,8 @@ async fn ebpf_counters_are_exact() {
         assert_eq!(stats_row[format!("net_ipv4_udp_{direction}_packets")], 1000, "{stats_row}");
         assert_eq!(stats_row[format!("net_ipv4_udp_{direction}_bytes")], 528_000, "{stats_row}");
         let tcp = stats_row[format!("net_ipv4_tcp_{direction}_bytes")].as_u64();
-        // The task owns both ends of the TCP connection. Each direction therefore counts the 1 MiB of data once, plus
-        // the headers of data packets and acknowledgements.
+        // The task owns both ends of the TCP connection. Each direction therefore counts the 1 MiB
+        // of data once, plus the headers of data packets and acknowledgements.
         assert!(tcp > Some(1 << 20) && tcp < Some(2 << 20), "{stats_row}");
     }
     let features_off = stats_row["features_off"].to_string();
@@ -166,8 +167,8 @@ async fn ebpf_counters_are_exact() {
     };
     for (direction, field) in [("in", "net_rx_bytes"), ("out", "net_tx_bytes")] {
         let (reported, before) = (statistics[field].as_u64().unwrap_or_default(), sum(direction));
-        // The agent's counter (`reported`) may be slightly higher than the earlier reading (`before`), because a
-        // last TCP ACK may have arrived in between.
+        // The agent's counter (`reported`) may be slightly higher than the earlier reading
+        // (`before`), because a last TCP ACK may have arrived in between.
         assert!((before..before + 1000).contains(&reported), "{direction}: {before}, {entry}");
     }
 

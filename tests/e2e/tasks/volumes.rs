@@ -1,5 +1,5 @@
-//! Reservations and persistent volumes over HTTP, as a stateful framework uses them. The data survives tasks and daemon
-//! restarts, and is deleted on DESTROY.
+//! Reservations and persistent volumes over HTTP, as a stateful framework uses them. The data
+//! survives tasks and daemon restarts, and is deleted on DESTROY.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -55,7 +55,8 @@ impl Client {
         assert_eq!(code, 202, "{kind}: {}", response.body());
     }
 
-    /// Returns the next event of type `kind` that matches `wanted`. The caller must acknowledge task updates.
+    /// Returns the next event of type `kind` that matches `wanted`. The caller must acknowledge
+    /// task updates.
     fn until(&mut self, kind: &str, wanted: impl Fn(&Value) -> bool) -> Value {
         let is_match = |event: &Value| event["type"] == kind && wanted(event);
         if let Some(index) = self.events.iter().position(is_match) {
@@ -232,8 +233,8 @@ fn volume_survives_tasks_and_restarts_until_destroyed() {
     cluster.wait("the data to be deleted", emptied).expect("the wait should succeed");
 }
 
-/// Regression test: a user plants a symlink in a disk's world-writable root directory. The agent, which runs as root,
-/// used to follow the symlink and delete the content of its target.
+/// Regression test: a user plants a symlink in a disk's world-writable root directory. The agent,
+/// which runs as root, used to follow the symlink and delete the content of its target.
 #[test]
 fn agent_refuses_disk_with_planted_link() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");

@@ -1,4 +1,5 @@
-//! A libprocess peer that writes its requests as the native drivers do. It shares no code with the daemons' side.
+//! A libprocess peer that writes its requests as the native drivers do. It shares no code with the
+//! daemons' side.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};

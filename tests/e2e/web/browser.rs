@@ -1,4 +1,5 @@
-//! The clusters and faults for the browser tests. The files in `web/e2e` contain the steps and expectations.
+//! The clusters and faults for the browser tests. The files in `web/e2e` contain the steps and
+//! expectations.
 
 use anyhow::Result;
 use mezzo_tests_harness::{

@@ -27,8 +27,8 @@ async fn raft_leader_is_always_listed_first() {
         until(announcer.status(), "master 3 is listed first", is_first_of(3, 3)).await;
     }
     wait_for_leader(&detector, 3).await;
-    // Master 2 announces itself as leader while master 3 still claims to lead. Master 2 must be listed first without
-    // waiting for master 3 to step down.
+    // Master 2 announces itself as leader while master 3 still claims to lead. Master 2 must be
+    // listed first without waiting for master 3 to step down.
     announcers[1].lead();
     until(announcers[0].status(), "master 2 is listed first", |status| {
         is_first_of(2, 3)(status) || is_first_of(2, 2)(status)
@@ -59,7 +59,8 @@ async fn hung_leader_loses_its_node() {
     hanging.lead();
     other.follow();
     until(other.status(), "masters 1 and 2 are listed", is_order(&[1, 2])).await;
-    // Stop the traffic without closing the connection. ZooKeeper removes the znode once the session times out.
+    // Stop the traffic without closing the connection. ZooKeeper removes the znode once the session
+    // times out.
     proxy.set(Flow::Stopped);
     until(other.status(), "the hung master's node is removed", is_order(&[2])).await;
     let status_after_loss =
@@ -68,7 +69,8 @@ async fn hung_leader_loses_its_node() {
         })
         .await;
     assert!(status_after_loss.problem.is_some());
-    // Resume the traffic. No other master became leader in the meantime, so master 1 is listed first again.
+    // Resume the traffic. No other master became leader in the meantime, so master 1 is listed
+    // first again.
     proxy.set(Flow::Open);
     until(other.status(), "master 1 is listed first again", is_first_of(1, 2)).await;
     until(hanging.status(), "master 1 no longer reports a problem", |status| {
@@ -143,8 +145,8 @@ async fn rejects_wrong_password_with_reason() {
     let problem = refused_status.problem.expect("the announcer should report a problem");
     assert!(problem.contains("requires a password"), "{problem}");
 
-    // A master with the password can announce itself. Clients find the leader with or without the password, because
-    // only writing requires it.
+    // A master with the password can announce itself. Clients find the leader with or without the
+    // password, because only writing requires it.
     let second = announce(&owner_url, 4, LONG_SESSION);
     second.follow();
     until(owner.status(), "only the masters with the password are listed", is_order(&[1, 4])).await;

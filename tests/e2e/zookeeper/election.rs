@@ -45,7 +45,8 @@ async fn first_master_campaigns_and_yields_after_losing() {
     first.report_raft_view(RaftView::Following);
     third.report_raft_view(RaftView::Following);
 
-    // The leader shuts down. Its znode is removed immediately, so the next master in the list may start an election.
+    // The leader shuts down. Its znode is removed immediately, so the next master in the list may
+    // start an election.
     second.close().await;
     until(first.status(), "master 2 is no longer listed", is_order(&[3, 1])).await;
     let mut third = third;

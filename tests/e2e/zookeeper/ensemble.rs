@@ -107,7 +107,8 @@ async fn leader_is_first_again_after_all_sessions_expire() {
     let mut ensemble = Ensemble::start(1).expect("ZooKeeper should start");
     let url = format!("zk://{}/mezzo", ensemble.servers());
     let (leader, follower, detector) = announce_two_masters(&url, Duration::from_secs(2)).await;
-    // Pause the ZooKeeper server. Each master's ZooKeeper client gets no responses, and treats its session as expired.
+    // Pause the ZooKeeper server. Each master's ZooKeeper client gets no responses, and treats its
+    // session as expired.
     ensemble.signal(0, Signal::SIGSTOP).expect("the signal should be sent");
     for announcer in [&leader, &follower] {
         until(announcer.status(), "the master's session expires", |status| {
@@ -119,7 +120,8 @@ async fn leader_is_first_again_after_all_sessions_expire() {
         detector.candidates().await.expect("the detector should return masters")[0],
         address(1)
     );
-    // Resume the ZooKeeper server and restart it, so that the masters have to reconnect to a new server process.
+    // Resume the ZooKeeper server and restart it, so that the masters have to reconnect to a new
+    // server process.
     ensemble.signal(0, Signal::SIGCONT).expect("the signal should be sent");
     ensemble.kill(0).expect("the ZooKeeper server should be killed");
     ensemble.launch(0).expect("the ZooKeeper server should start");

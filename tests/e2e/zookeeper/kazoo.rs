@@ -41,7 +41,8 @@ async fn mesos_client_finds_current_and_next_leader() {
     until(first.status(), "master 2 is listed first", is_first_of(2, 2)).await;
     let (address, node) = leader(&servers, "/mesos");
     assert_eq!(address, "10.0.0.2:5050");
-    // The znode must have all fields that a Mesos client reads, including the IP address as an integer.
+    // The znode must have all fields that a Mesos client reads, including the IP address as an
+    // integer.
     let expected = r#"{"address": {"hostname": "m2", "ip": "10.0.0.2", "port": 5050}, "hostname": "m2", "id": "master-2", "ip": 33554442, "pid": "master@10.0.0.2:5050", "port": 5050, "version": "1.11.0"}"#;
     assert_eq!(node, expected);
 

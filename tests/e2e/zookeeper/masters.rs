@@ -40,8 +40,8 @@ async fn wait_for_order(first: &str, url: &str) -> Vec<Address> {
         let current = order.first().cloned();
         let leader_change =
             tokio::time::timeout_at(deadline, detector.leader_other_than(current.as_ref()));
-        // Wait only briefly and then look again. The detector signals a change of the leader, but not a change of the
-        // followers.
+        // Wait only briefly and then look again. The detector signals a change of the leader, but
+        // not a change of the followers.
         let result = tokio::time::timeout(scaled_timeout(1) / 10, leader_change).await;
         assert!(
             !matches!(result, Ok(Err(_))),
@@ -118,8 +118,8 @@ async fn zookeeper_election_picks_next_listed_master() {
     }
 }
 
-/// Tests an attack: someone with write access to ZooKeeper announces a false leader, at an address where no process
-/// listens.
+/// Tests an attack: someone with write access to ZooKeeper announces a false leader, at an address
+/// where no process listens.
 #[tokio::test(flavor = "multi_thread")]
 async fn agent_ignores_false_leader_in_zookeeper() {
     let ensemble = Ensemble::start(1).expect("ZooKeeper should start");
@@ -175,7 +175,8 @@ async fn masters_warn_about_open_path_and_blocked_election() {
     assert!(masters.logs().contains("10.0.0.9:5050"), "{}", masters.logs());
 }
 
-/// Checks that the leader stays in place while ZooKeeper is down for longer than the masters' session timeout.
+/// Checks that the leader stays in place while ZooKeeper is down for longer than the masters'
+/// session timeout.
 async fn check_leader_outlives_zookeeper(flags: &[&str]) {
     let mut ensemble = Ensemble::start(1).expect("ZooKeeper should start");
     let url = format!("zk://{}/mezzo", ensemble.servers());
@@ -192,8 +193,8 @@ async fn check_leader_outlives_zookeeper(flags: &[&str]) {
     let before = leader_and_term(&mut masters);
     wait_for_order(masters.address(before.0), &url).await;
     ensemble.kill(0).expect("the ZooKeeper server should be killed");
-    // Wait until all masters have lost their ZooKeeper sessions. The ZooKeeper client logs this text only when it gives
-    // up a session.
+    // Wait until all masters have lost their ZooKeeper sessions. The ZooKeeper client logs this
+    // text only when it gives up a session.
     until_all_logged(&mut masters, "fail to connect to cluster");
     let output = masters.mezzo(&["weights", "set", "eng=2.5"]).expect("mezzo should run");
     assert!(
@@ -206,8 +207,8 @@ async fn check_leader_outlives_zookeeper(flags: &[&str]) {
 
     ensemble.launch(0).expect("the ZooKeeper server should start");
     ensemble.wait_until_ready().expect("ZooKeeper should become ready");
-    // Wait for the masters' log messages before checking ZooKeeper. The znodes of the expired sessions remain for a
-    // while, and could be mistaken for new znodes.
+    // Wait for the masters' log messages before checking ZooKeeper. The znodes of the expired
+    // sessions remain for a while, and could be mistaken for new znodes.
     until_all_logged(&mut masters, "the master is announced again");
     wait_for_order(masters.address(before.0), &url).await;
 }

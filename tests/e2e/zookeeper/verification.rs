@@ -32,8 +32,9 @@ async fn only_password_of_path_verifies_master() {
     until(owner.status(), "master 1 is listed", is_order(&[1])).await;
     let found = verified_candidates(&url("mezzo:first@")).await;
     assert_eq!(found.expect("master 1 should be verified"), [address(1)]);
-    // A client with another password, or without a password, must not trust master 1. From that client's view, master 1
-    // could be an attacker who has locked the ZooKeeper path under the masters' user name.
+    // A client with another password, or without a password, must not trust master 1. From that
+    // client's view, master 1 could be an attacker who has locked the ZooKeeper path under the
+    // masters' user name.
     assert_unverified(&url("mezzo:second@")).await;
     assert_unverified(&url("")).await;
 }
@@ -55,8 +56,8 @@ async fn open_or_read_only_path_verifies_no_master() {
 async fn agent_contacts_unverified_remote_master_only_with_insecure_flag() {
     let ensemble = Ensemble::start(1).expect("ZooKeeper should start");
     let url = format!("zk://{}/mezzo", ensemble.servers());
-    // Use a multicast address. It is never local, so the agent treats the master as remote. A TCP connection to such an
-    // address fails without sending a packet.
+    // Use a multicast address. It is never local, so the agent treats the master as remote. A TCP
+    // connection to such an address fails without sending a packet.
     let remote = v1::Address { hostname: None, ip: Some("233.252.0.9".to_owned()), port: 5050 };
     let info = v1::MasterInfo { address: Some(remote), ..master(9) };
     let zookeeper_url = ZooKeeperUrl::parse(&url).expect("the URL should be valid");

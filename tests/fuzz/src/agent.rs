@@ -23,9 +23,9 @@ fn config() -> Config {
     Config::new(info, "0.1.0", "boot", "10.0.0.1")
 }
 
-/// Checks that recovery from arbitrary checkpoint records either succeeds or returns an error, but never panics. The
-/// agent's invariants are not checked, because fuzzed records may contradict each other. Real records do so only after
-/// disk corruption, which the store detects.
+/// Checks that recovery from arbitrary checkpoint records either succeeds or returns an error, but
+/// never panics. The agent's invariants are not checked, because fuzzed records may contradict each
+/// other. Real records do so only after disk corruption, which the store detects.
 pub(super) fn records(data: &[u8]) {
     let mut checkpoint = Checkpoint::default();
     let mut observed = BTreeMap::new();
@@ -139,7 +139,8 @@ fn settle(core: &mut Core) -> Vec<ContainerId> {
     drain(core)
 }
 
-/// Takes all pending effects from the agent's state machine, and returns the containers that it asks to launch.
+/// Takes all pending effects from the agent's state machine, and returns the containers that it
+/// asks to launch.
 fn drain(core: &mut Core) -> Vec<ContainerId> {
     let mut launched = Vec::new();
     while let Some(effect) = core.poll_effect() {

@@ -10,7 +10,8 @@ const SIGNING_REQUEST: &str = "\
     NiMdsDKTVeI+slDbLQznLIMNKMe0Gjfmu2qneT6hGAmHWj5Tg+FxZ9UqyYCgADAKBggqhkjOPQQDAgNIADBFAiEA3mBW\
     dJF+29ZKydrOuxbhxMofVp5fdzqsLKMVRRqDKJsCIGLv3cV3QTFsU+o73/8G4M8g4lc0ROoiulcebQaq5NhD";
 
-/// Reads the input as a token, as a signing request in DER, and as a join. Normalized names must be stable.
+/// Reads the input as a token, as a signing request in DER, and as a join. Normalized names must be
+/// stable.
 pub(crate) fn requests(data: &[u8]) {
     let _ = String::from_utf8_lossy(data).parse::<Token>();
     let (label, encoded) = ("CERTIFICATE REQUEST-----\n", BASE64_STANDARD.encode(data));

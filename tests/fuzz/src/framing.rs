@@ -30,8 +30,8 @@ fn decode<'a>(pieces: impl IntoIterator<Item = &'a [u8]>) -> DecodeResult {
                     records.push(record);
                 }
                 Ok(None) => break,
-                // Clear the bytes that the error quotes. They depend on how the input was split into chunks, and
-                // results for different splits must be equal.
+                // Clear the bytes that the error quotes. They depend on how the input was split
+                // into chunks, and results for different splits must be equal.
                 Err(RecordError::BadLength { .. }) => {
                     return (records, Err(RecordError::BadLength { got: String::new() }));
                 }

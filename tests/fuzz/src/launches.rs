@@ -1,4 +1,5 @@
-//! Definitions of apps, pods and services, from the request through the schedulers' cores to the launches.
+//! Definitions of apps, pods and services, from the request through the schedulers' cores to the
+//! launches.
 
 mod shorthand;
 
@@ -22,10 +23,12 @@ const TASK_BYTES_MAX: usize = 4 << 20;
 const DESCRIPTION_BYTES_MAX: usize = 256 << 10;
 const VALUE_BYTES_MAX: usize = 4 << 20;
 
-/// Number of offers in which a service reserves a volume, runs its first hook, and starts its server.
+/// Number of offers in which a service reserves a volume, runs its first hook, and starts its
+/// server.
 const SERVICE_ROUNDS: usize = 4;
 
-/// Templates are code, and only trusted users may upload them. Any developer chooses the parameters.
+/// Templates are code, and only trusted users may upload them. Any developer chooses the
+/// parameters.
 const PACKAGE: [(&str, &str); 4] = [
     ("package.yaml", include_str!("../../../frameworks/services/packages/zookeeper/package.yaml")),
     (
@@ -41,7 +44,8 @@ pub(crate) fn definitions(data: &[u8]) {
     launched_tasks(data);
 }
 
-/// An object with the key `parameters` creates a service, and any other input is applied to the app scheduler.
+/// An object with the key `parameters` creates a service, and any other input is applied to the app
+/// scheduler.
 fn launched_tasks(data: &[u8]) -> Option<usize> {
     let body = shorthand::expand(&serde_json::from_slice(data).ok()?)?;
     if body.get("parameters").is_some() { launch_service(body) } else { launch_apps(body) }

@@ -1,5 +1,5 @@
-//! Fuzzes the unpacker of image layers. Run it as root: otherwise the unpacker cannot set file owners, and stops at the
-//! first entry of each archive.
+//! Fuzzes the unpacker of image layers. Run it as root: otherwise the unpacker cannot set file
+//! owners, and stops at the first entry of each archive.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -11,15 +11,16 @@ use mezzo_agent_images::{UnpackLimits, unpack};
 const LIMITS: UnpackLimits =
     UnpackLimits { entries_max: 100, bytes_max: 1 << 20, allow_devices: false };
 
-/// Shell script that creates a directory tree with many kinds of tar entries, including symlinks that point outside the
-/// tree.
+/// Shell script that creates a directory tree with many kinds of tar entries, including symlinks
+/// that point outside the tree.
 const TREE: &str = r#"
     mkdir -p a/b; echo one >a/b/file; ln a/b/file hard; mkfifo pipe; touch a/.wh.gone a/b/.wh..wh..opq
     ln -s ../outside out; ln -s .. up; ln -s /a/b absolute; touch "$(printf %0120d 0)"
     truncate -s 64K sparse; echo end >>sparse"#;
 
-/// Checks that unpacking an archive changes nothing outside the layer's directory. The archive is unpacked twice, as a
-/// lower and an upper layer, to check that the lower layer's links and directories offer no way out either.
+/// Checks that unpacking an archive changes nothing outside the layer's directory. The archive is
+/// unpacked twice, as a lower and an upper layer, to check that the lower layer's links and
+/// directories offer no way out either.
 pub(super) fn archive(data: &[u8]) {
     let archive = with_valid_checksums(data);
     let root = tempfile::tempdir().expect("a temporary directory should be created");
@@ -61,8 +62,8 @@ fn with_valid_checksums(data: &[u8]) -> Vec<u8> {
     archive
 }
 
-/// Returns archives of [`TREE`] in several formats of GNU tar. One archive also has entries whose paths go through the
-/// symlinks, in an attempt to write outside the layer.
+/// Returns archives of [`TREE`] in several formats of GNU tar. One archive also has entries whose
+/// paths go through the symlinks, in an attempt to write outside the layer.
 pub(super) fn seeds() -> Vec<Vec<u8>> {
     let formats = [
         "--format=gnu",

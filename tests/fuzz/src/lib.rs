@@ -1,7 +1,8 @@
 //! Fuzz targets, one for each kind of external input.
 //!
-//! A target panics if a property is violated; rejecting the input is fine. `cargo fuzz` runs the targets for hours
-//! (`libfuzzer/`). The test `fuzz` runs them for a minute in every test run and also limits the memory used per input.
+//! A target panics if a property is violated; rejecting the input is fine. `cargo fuzz` runs the
+//! targets for hours (`libfuzzer/`). The test `fuzz` runs them for a minute in every test run and
+//! also limits the memory used per input.
 
 mod agent;
 mod apps;

@@ -23,8 +23,8 @@ fn master(registry: &Registry) -> Master {
     Master::recover(config, 2, registry, allocator, NOW)
 }
 
-/// Checks that a master recovers from an arbitrary log without panicking. Invariants are not checked: an arbitrary log
-/// may be inconsistent, while a real log is written only by masters.
+/// Checks that a master recovers from an arbitrary log without panicking. Invariants are not
+/// checked: an arbitrary log may be inconsistent, while a real log is written only by masters.
 pub(super) fn records(data: &[u8]) {
     let mut registry = Registry::default();
     for (_, piece) in pieces(data).take(PIECES_MAX) {
@@ -39,8 +39,8 @@ pub(super) fn records(data: &[u8]) {
     }
 }
 
-/// Checks that the master survives arbitrary messages from frameworks and agents, and that a new leader can recover.
-/// The invariants must hold as long as agents describe themselves truthfully.
+/// Checks that the master survives arbitrary messages from frameworks and agents, and that a new
+/// leader can recover. The invariants must hold as long as agents describe themselves truthfully.
 pub(super) fn inputs(data: &[u8]) {
     let mut registry = Registry::default();
     let mut master = self::master(&registry);
@@ -76,8 +76,9 @@ pub(super) fn inputs(data: &[u8]) {
             }
             1 => {
                 let Ok(message) = decode_checked::<AgentToMaster>(piece) else { continue };
-                // Stop checking the invariants once a fuzzed registration is sent, because it can legitimately break
-                // them. The master trusts a registration, even if its tasks use more resources than the agent has.
+                // Stop checking the invariants once a fuzzed registration is sent, because it can
+                // legitimately break them. The master trusts a registration, even if its tasks use
+                // more resources than the agent has.
                 checks_invariants &= !matches!(&message.message, Some(ToMaster::Register(_)));
                 let link = LinkId(1 + u64::from(kind / 4 % 2) * 100);
                 master.handle(

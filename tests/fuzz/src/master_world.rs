@@ -1,8 +1,8 @@
 //! Fuzzes a master with arbitrary well-formed messages from a small simulated cluster.
 //!
-//! The input decides when frameworks, agents and operators send messages, links break, time passes and masters fail
-//! over. The master must not panic, must keep its invariants, must answer each request once, and must begin each
-//! subscription with SUBSCRIBED or ERROR.
+//! The input decides when frameworks, agents and operators send messages, links break, time passes
+//! and masters fail over. The master must not panic, must keep its invariants, must answer each
+//! request once, and must begin each subscription with SUBSCRIBED or ERROR.
 
 mod agent;
 mod framework;
@@ -193,8 +193,8 @@ impl World {
                 }
                 let framework = self.frameworks.iter_mut().find(|f| f.stream == Some(stream));
                 let Some(framework) = framework else { return };
-                // An ERROR event may mean that the master has removed the framework. Forget the id, so that the next
-                // SUBSCRIBE creates a new framework.
+                // An ERROR event may mean that the master has removed the framework. Forget the id,
+                // so that the next SUBSCRIBE creates a new framework.
                 if event.error.is_some() {
                     framework.id = None;
                 }
@@ -300,7 +300,8 @@ impl World {
         self.handle_input(input);
     }
 
-    /// Sends an operator request to reserve or unreserve resources, or to create or destroy a volume.
+    /// Sends an operator request to reserve or unreserve resources, or to create or destroy a
+    /// volume.
     fn send_operator_operation(&mut self, request: RequestId, tape: &mut Tape<'_>) {
         let bytes = message(".mezzo.v1.Offer.Operation", &self.dictionary, tape);
         let Ok(operation) = decode_checked::<v1::offer::Operation>(&bytes) else { return };
@@ -316,7 +317,8 @@ impl World {
         });
     }
 
-    /// Replaces the master with a new leader that recovers from the log. Pending requests are never answered.
+    /// Replaces the master with a new leader that recovers from the log. Pending requests are never
+    /// answered.
     fn fail_over(&mut self) {
         self.term += 1;
         self.pending_requests.clear();
@@ -351,7 +353,8 @@ mod tests {
     use super::*;
     use crate::Rng;
 
-    /// Guards the fuzzer's coverage: a run without failures means little if it never launches tasks.
+    /// Guards the fuzzer's coverage: a run without failures means little if it never launches
+    /// tasks.
     #[test]
     fn random_inputs_reach_launches_updates_and_task_states() {
         let (mut accepted, mut updates, mut states) = (0, 0, BTreeSet::new());
@@ -392,8 +395,9 @@ mod tests {
                 kinds.insert(call.r#type().as_str_name());
             }
         }
-        // Do not expect these calls, because purely random fields rarely make them valid. SUBSCRIBE and
-        // UPDATE_FRAMEWORK need two equal ids, and the acknowledgements need a UUID of the right length.
+        // Do not expect these calls, because purely random fields rarely make them valid. SUBSCRIBE
+        // and UPDATE_FRAMEWORK need two equal ids, and the acknowledgements need a UUID of the
+        // right length.
         let rare = ["SUBSCRIBE", "UPDATE_FRAMEWORK", "ACKNOWLEDGE", "ACKNOWLEDGE_OPERATION_STATUS"];
         let all = (1..=17).filter_map(|number| call::Type::try_from(number).ok());
         for kind in all.map(|kind| kind.as_str_name()).filter(|kind| !rare.contains(kind)) {

@@ -49,8 +49,9 @@ pub(super) fn protobuf(data: &[u8]) {
         }
         let raw = raw::task_infos(&Bytes::copy_from_slice(data))
             .expect("the tasks of a valid call should be extractable");
-        // Compare only if `raw::task_infos` found as many tasks as the full decoding did. The counts can differ:
-        // decoding merges repeated occurrences of a singular field, while `raw::task_infos` sees each occurrence.
+        // Compare only if `raw::task_infos` found as many tasks as the full decoding did. The
+        // counts can differ: decoding merges repeated occurrences of a singular field, while
+        // `raw::task_infos` sees each occurrence.
         if raw.len() == tasks.len() {
             for (raw, task) in raw.iter().zip(tasks) {
                 let raw = <mezzo_proto::v1::TaskInfo as prost::Message>::decode(raw.clone());
@@ -97,15 +98,16 @@ fn check_bytes<M: JsonMessage + Required + PartialEq + Debug>(data: &[u8]) -> Op
         !text.contains(&b'\n'),
         "the JSON contains a newline, which some clients treat as the end of a record"
     );
-    // Skip the JSON round trip if the message contains NaN, which Mesos' JSON mapping cannot represent.
+    // Skip the JSON round trip if the message contains NaN, which Mesos' JSON mapping cannot
+    // represent.
     if !String::from_utf8_lossy(&text).contains("NaN") {
         check_json_round_trip(&message);
     }
     Some(message)
 }
 
-/// Checks that encoding as JSON, decoding and encoding again yields the same text. The messages themselves are not
-/// compared, because the encoding fills in default values.
+/// Checks that encoding as JSON, decoding and encoding again yields the same text. The messages
+/// themselves are not compared, because the encoding fills in default values.
 fn check_json_round_trip<M: JsonMessage + PartialEq + Debug>(message: &M) {
     let text = mapping::to_vec(message);
     let decoded: M = match mapping::from_slice(&text) {

@@ -1,7 +1,9 @@
-//! Generates plausible messages from the protobuf descriptors and a dictionary of known ids and values.
+//! Generates plausible messages from the protobuf descriptors and a dictionary of known ids and
+//! values.
 //!
-//! New calls in the `.proto` files are covered automatically. Calls and operations have a `type` field and one data
-//! field per type. The generator usually sets the data field that matches the type, such as `accept` for `ACCEPT`.
+//! New calls in the `.proto` files are covered automatically. Calls and operations have a `type`
+//! field and one data field per type. The generator usually sets the data field that matches the
+//! type, such as `accept` for `ACCEPT`.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -34,8 +36,8 @@ impl<'a> Tape<'a> {
         usize::from(self.byte()) % end.max(1)
     }
 
-    /// Returns true with a probability of `threshold` / 256. Always returns false once the fuzzer's input is
-    /// used up.
+    /// Returns true with a probability of `threshold` / 256. Always returns false once the fuzzer's
+    /// input is used up.
     fn chance(&mut self, threshold: u16) -> bool {
         let byte = u16::from(self.byte());
         byte != 0 && byte <= threshold
@@ -50,14 +52,15 @@ impl<'a> Tape<'a> {
 /// A dictionary of known values, which the generator prefers to random values.
 #[derive(Default)]
 pub(super) struct Dictionary {
-    /// Known values for message-typed fields, protobuf-encoded, by the full name of the message type.
+    /// Known values for message-typed fields, protobuf-encoded, by the full name of the message
+    /// type.
     pub(super) messages: BTreeMap<&'static str, Vec<Vec<u8>>>,
     /// String and bytes values, by field name.
     pub(super) texts: BTreeMap<&'static str, Vec<Vec<u8>>>,
 }
 
-/// Limit on the nesting of generated messages. From this depth on, optional fields of a message type are left
-/// unset.
+/// Limit on the nesting of generated messages. From this depth on, optional fields of a message
+/// type are left unset.
 const DEPTH_MAX: usize = 7;
 /// Probability, out of 256, of using a known value if the dictionary has any.
 const KNOWN_VALUE_PROBABILITY: u16 = 224;
@@ -138,8 +141,8 @@ impl Generator<'_> {
         }
     }
 
-    /// Picks a value for the message's `type` field, if it has that field. Returns the enum number and the name of the
-    /// field that holds the data for this type, such as `accept` for `ACCEPT`.
+    /// Picks a value for the message's `type` field, if it has that field. Returns the enum number
+    /// and the name of the field that holds the data for this type, such as `accept` for `ACCEPT`.
     fn pick_type(&self, message: &DescriptorProto, tape: &mut Tape<'_>) -> Option<(i32, String)> {
         let field = message.field.iter().find(|field| field.name() == "type")?;
         let values = &DESCRIPTORS.enums.get(field.type_name())?.value;
@@ -168,8 +171,8 @@ impl Generator<'_> {
             (".mezzo.v1.TaskInfo", "command", _) => Some(192),
             (".mezzo.v1.TaskInfo", "executor", _) => Some(64),
             (_, "resources" | "value" | "tasks", _) => Some(192),
-            // This field belongs to another `type` than the chosen one, such as `kill` in an ACCEPT call. Set it only
-            // rarely.
+            // This field belongs to another `type` than the chosen one, such as `kill` in an ACCEPT
+            // call. Set it only rarely.
             (_, _, Some(false)) if field.r#type() == Type::Message && depth == 0 => Some(4),
             _ => None,
         };

@@ -158,8 +158,8 @@ macro_rules! vectors {
     };
 }
 
-/// Sample messages from the conformance tests. Each sample has three lines: its name, its JSON, and its protobuf
-/// encoding in hexadecimal.
+/// Sample messages from the conformance tests. Each sample has three lines: its name, its JSON, and
+/// its protobuf encoding in hexadecimal.
 const CALLS: [&str; 4] = vectors!["scheduler.Call", "executor.Call", "master.Call", "agent.Call"];
 const EVENTS_AND_RESPONSES: [&str; 6] = vectors![
     "scheduler.Event",
@@ -456,8 +456,8 @@ pub(super) fn master_inputs() -> Vec<Vec<u8>> {
     seeds
 }
 
-/// Returns random inputs of increasing length. They seed the fuzz targets that do not parse their input, but use each
-/// byte to choose the next action or value.
+/// Returns random inputs of increasing length. They seed the fuzz targets that do not parse their
+/// input, but use each byte to choose the next action or value.
 pub(super) fn tapes() -> Vec<Vec<u8>> {
     (1..=24).map(|seed| Rng::new(seed).bytes(400 * seed as usize)).collect()
 }

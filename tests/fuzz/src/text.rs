@@ -7,11 +7,12 @@ pub(super) fn resources(data: &[u8]) {
     let decoded = Resources::from_proto(&parsed.to_proto())
         .expect("the generated protobuf messages should be valid");
     assert_eq!(decoded, parsed, "{text:?} changes in a round trip through protobuf");
-    // The input is either JSON or the text format. Skip the text round trip for JSON input, because JSON can describe
-    // disks and volumes that the text format cannot.
+    // The input is either JSON or the text format. Skip the text round trip for JSON input, because
+    // JSON can describe disks and volumes that the text format cannot.
     let is_text = !text.trim_start().starts_with(['[', '{']);
     let printed = parsed.to_string();
-    // Parse the printed text back only if it is complete. Printing truncates long text and ends it with `…`.
+    // Parse the printed text back only if it is complete. Printing truncates long text and ends it
+    // with `…`.
     if is_text && !parsed.is_empty() && !printed.ends_with('…') {
         match Resources::parse(&printed, "*") {
             Ok(reparsed) => assert_eq!(reparsed, parsed, "{text:?} was printed as {printed:?}"),

@@ -9,7 +9,8 @@ use mezzo_master_web::{
 };
 use serde_json::Value;
 
-/// A cluster that has only roles. All tables share the code that searches, sorts and cuts their rows.
+/// A cluster that has only roles. All tables share the code that searches, sorts and cuts their
+/// rows.
 struct Roles;
 
 impl Cluster for Roles {

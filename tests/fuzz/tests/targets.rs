@@ -1,8 +1,8 @@
 //! Runs each `cargo fuzz` target briefly. CI uses a fixed seed. The suite `seeds` runs more inputs
 //! of that seed, and also a random seed.
 //!
-//! `MEZZO_FUZZ_SEED=… cargo test -p mezzo-tests-fuzz` repeats a run. A failing input is saved to a file for
-//! `cargo fuzz run --fuzz-dir libfuzzer TARGET FILE`.
+//! `MEZZO_FUZZ_SEED=… cargo test -p mezzo-tests-fuzz` repeats a run. A failing input is saved to a
+//! file for `cargo fuzz run --fuzz-dir libfuzzer TARGET FILE`.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::panic::catch_unwind;
@@ -20,12 +20,14 @@ const FIXED_SEED_INPUTS: usize = 300;
 const MORE_INPUTS: usize = 2_000;
 const RANDOM_SEED_TIME: Duration = Duration::from_secs(3);
 
-/// Memory that a fuzz target may use per byte of input, in addition to `MEMORY_BASE`. The factor is large
-/// because two bytes can encode an empty list element that decodes to a large struct. A decoded message may
-/// thus be a thousand times its encoded size, and a target holds up to four decoded messages at once.
+/// Memory that a fuzz target may use per byte of input, in addition to `MEMORY_BASE`. The factor is
+/// large because two bytes can encode an empty list element that decodes to a large struct. A
+/// decoded message may thus be a thousand times its encoded size, and a target holds up to four
+/// decoded messages at once.
 const MEMORY_PER_BYTE: usize = 16 * 1024;
 const MEMORY_BASE: usize = 4 * 1024 * 1024;
-/// Memory of the target `launches`, whatever the size of its input: no definition may expand beyond it.
+/// Memory of the target `launches`, whatever the size of its input: no definition may expand beyond
+/// it.
 const LAUNCH_MEMORY: usize = 64 * 1024 * 1024;
 
 #[test]

@@ -19,7 +19,8 @@ use crate::wait::{eventually, retry};
 
 const READ_TIMEOUT_S: u64 = 60;
 
-/// Shell script that bind-mounts `$1` over the kernel's boot id, then executes the remaining arguments.
+/// Shell script that bind-mounts `$1` over the kernel's boot id, then executes the remaining
+/// arguments.
 const OVERRIDE_BOOT_ID: &str =
     r#"mount --bind "$1" /proc/sys/kernel/random/boot_id; shift; exec "$@""#;
 
@@ -34,8 +35,8 @@ pub struct Options {
     pub master_flags: Vec<String>,
     /// Additional flags for the agent.
     pub agent_flags: Vec<String>,
-    /// A file that the agent sees as the kernel's boot id. The agent runs in its own mount namespace, where this file
-    /// is mounted over `/proc/sys/kernel/random/boot_id`.
+    /// A file that the agent sees as the kernel's boot id. The agent runs in its own mount
+    /// namespace, where this file is mounted over `/proc/sys/kernel/random/boot_id`.
     pub boot_id: Option<PathBuf>,
     /// The umask that both daemons inherit, in octal.
     pub umask: Option<&'static str>,
@@ -58,8 +59,8 @@ impl Default for Options {
     }
 }
 
-/// One master and one agent on loopback, with all their files under one directory. Dropping the cluster kills its
-/// processes and removes its files.
+/// One master and one agent on loopback, with all their files under one directory. Dropping the
+/// cluster kills its processes and removes its files.
 pub struct Cluster {
     pub(crate) directory: Directory,
     options: Options,
@@ -135,8 +136,8 @@ impl Cluster {
         self.master_startup_time
     }
 
-    /// Returns the time from the agent's most recent start until it had recovered and served requests. Registration is
-    /// not included.
+    /// Returns the time from the agent's most recent start until it had recovered and served
+    /// requests. Registration is not included.
     pub fn agent_startup_time(&self) -> Duration {
         self.agent_startup_time
     }
@@ -193,7 +194,8 @@ impl Cluster {
         self.daemon_command("master", &flags)
     }
 
-    /// Points the agent and CLI commands at `masters`. Use this if the cluster's own master is not started.
+    /// Points the agent and CLI commands at `masters`. Use this if the cluster's own master is not
+    /// started.
     pub fn set_master(&mut self, masters: &str) {
         masters.clone_into(&mut self.address);
     }
@@ -285,7 +287,8 @@ impl Cluster {
             let mut remaining = self.leftovers.processes();
             remaining.retain(|pid| Some(*pid) != master);
             for pid in &remaining {
-                // Ignore errors: killing an earlier process in the list may have ended this process too.
+                // Ignore errors: killing an earlier process in the list may have ended this process
+                // too.
                 let _ = kill(Pid::from_raw(*pid), Signal::SIGKILL);
             }
             ensure!(remaining.is_empty(), "these processes remain: {remaining:?}");
@@ -412,7 +415,8 @@ impl Cluster {
         self.directory.path().join(name).display().to_string()
     }
 
-    /// Starts a daemon and waits for its `ready` line. Returns the process, its address and its startup time.
+    /// Starts a daemon and waits for its `ready` line. Returns the process, its address and its
+    /// startup time.
     fn until_ready(
         &self,
         daemon: &str,
@@ -463,7 +467,8 @@ impl Cluster {
             command.arg(inner.get_program()).args(inner.get_args());
         }
         command.arg(daemon).args(flags).stdin(Stdio::null()).stdout(Stdio::piped());
-        // Require no free disk space. Otherwise the agent would remove a test's images when the disk is nearly full.
+        // Require no free disk space. Otherwise the agent would remove a test's images when the
+        // disk is nearly full.
         command.env("MEZZO_IMAGE_DISK_HEADROOM", "0");
         command.envs(self.options.environment.iter().cloned());
         Ok((command, log))

@@ -8,7 +8,8 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
 
-/// A file system on a loop device, unmounted on drop. The kernel frees the loop device once it is unused.
+/// A file system on a loop device, unmounted on drop. The kernel frees the loop device once it is
+/// unused.
 pub struct Disk {
     image: TempDir,
     mount_point: PathBuf,
@@ -32,7 +33,8 @@ impl Disk {
         Ok(disk)
     }
 
-    /// Creates `directory` and mounts a new btrfs file system of `mib` MiB on it, with a quota of `quota_mib` MiB.
+    /// Creates `directory` and mounts a new btrfs file system of `mib` MiB on it, with a quota of
+    /// `quota_mib` MiB.
     pub fn with_quota(directory: &Path, mib: u64, quota_mib: u64) -> Result<Self> {
         fs::create_dir_all(directory).context("cannot create the mount point")?;
         let image = tempfile::Builder::new().prefix("mezzo-disk-").tempdir()?;
@@ -46,8 +48,8 @@ impl Disk {
         Ok(disk)
     }
 
-    /// Creates `directory` and mounts a new file system of `mib` MiB with project quotas on it. `mkfs` is the program
-    /// that creates the file system, with its options.
+    /// Creates `directory` and mounts a new file system of `mib` MiB with project quotas on it.
+    /// `mkfs` is the program that creates the file system, with its options.
     pub fn with_project_quotas(directory: &Path, mib: u64, mkfs: (&str, &[&str])) -> Result<Self> {
         fs::create_dir_all(directory).context("cannot create the mount point")?;
         let image = tempfile::Builder::new().prefix("mezzo-disk-").tempdir()?;
@@ -90,7 +92,8 @@ impl Disk {
         run("mount", &["-o", "loop", &image.display().to_string(), &mount_point])
     }
 
-    /// Simulates an unplugged disk with a lazy unmount: paths no longer lead to the disk, but open files stay valid.
+    /// Simulates an unplugged disk with a lazy unmount: paths no longer lead to the disk, but open
+    /// files stay valid.
     pub fn vanish(&self) -> Result<()> {
         run("umount", &["-l", &self.mount_point.display().to_string()])
     }

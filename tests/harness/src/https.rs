@@ -47,7 +47,8 @@ impl HttpsSite {
         Ok(StreamOwned::new(connection, socket))
     }
 
-    /// Sends a request without a body to the router at `address`. Uses HTTP/1.0, so that the response is not chunked.
+    /// Sends a request without a body to the router at `address`. Uses HTTP/1.0, so that the
+    /// response is not chunked.
     pub fn request(&self, address: &str, method: &str, path: &str) -> Result<Reply> {
         let host = self.host;
         let mut stream = self.connect(address)?;

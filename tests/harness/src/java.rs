@@ -36,7 +36,8 @@ impl JavaProgram {
         Ok(program)
     }
 
-    /// Returns the command that runs the program with the jar of Mesos `version`, which is 1.11.0 or 1.4.3.
+    /// Returns the command that runs the program with the jar of Mesos `version`, which is 1.11.0
+    /// or 1.4.3.
     pub fn command(&self, version: &str) -> Command {
         let mut java = Command::new("java");
         java.arg("-XX:TieredStopAtLevel=1").arg(&self.main_class);

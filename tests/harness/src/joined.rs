@@ -1,4 +1,5 @@
-//! A secure cluster that is built with `mezzo cluster init`, `mezzo cluster join` and `mezzo login`.
+//! A secure cluster that is built with `mezzo cluster init`, `mezzo cluster join` and
+//! `mezzo login`.
 
 mod inspection;
 mod machine;
@@ -15,7 +16,8 @@ use crate::wait::eventually;
 
 const MACHINES_MAX: usize = 10;
 
-/// A network of machines. The test owns the machines that it adds, and dropping a machine switches it off.
+/// A network of machines. The test owns the machines that it adds, and dropping a machine switches
+/// it off.
 pub struct JoinedCluster {
     /// The machine that ran `init`. Its commands act as an administrator.
     pub first: Machine,
@@ -36,7 +38,8 @@ impl JoinedCluster {
         Self::init_with_program(&binary("mezzo")?, flags, environment)
     }
 
-    /// Like [`init_with`](Self::init_with), with another `mezzo`. Each new machine gets the first machine's program.
+    /// Like [`init_with`](Self::init_with), with another `mezzo`. Each new machine gets the first
+    /// machine's program.
     pub fn init_with_program(
         program: &Path,
         flags: &[&str],
@@ -56,7 +59,8 @@ impl JoinedCluster {
         Machine::new(self.network.clone(), self.machine_count - 1, self.first.program.clone())
     }
 
-    /// Creates a token. `arguments` follow `mezzo cluster token create`, such as `["agent", "--ttl", "1s"]`.
+    /// Creates a token. `arguments` follow `mezzo cluster token create`, such as
+    /// `["agent", "--ttl", "1s"]`.
     pub fn token(&self, arguments: &[&str]) -> Result<String> {
         self.token_of(&[&["cluster", "token", "create"], arguments].concat())
     }
@@ -66,7 +70,8 @@ impl JoinedCluster {
         self.token_of(&[&["users", "add", name], flags].concat())
     }
 
-    /// Joins a new machine with `token`. Returns when its agent has registered, or its master can vote.
+    /// Joins a new machine with `token`. Returns when its agent has registered, or its master can
+    /// vote.
     pub fn join(&mut self, token: &str) -> Result<Machine> {
         self.join_with(token, &[])
     }

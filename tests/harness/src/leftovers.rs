@@ -1,5 +1,5 @@
-//! Finds and removes a cluster's processes, cgroups and pinned eBPF programs. They are matched by names unique to the
-//! cluster, so nothing else on the machine is touched.
+//! Finds and removes a cluster's processes, cgroups and pinned eBPF programs. They are matched by
+//! names unique to the cluster, so nothing else on the machine is touched.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -16,8 +16,9 @@ use crate::wait::Wait;
 
 const TIMEOUT_S: u64 = 20;
 
-/// Finds and removes what one cluster leaves on the machine. Recognises the cluster by its directory, which appears in
-/// the command lines of its processes, and by the name of its root cgroup.
+/// Finds and removes what one cluster leaves on the machine. Recognises the cluster by its
+/// directory, which appears in the command lines of its processes, and by the name of its root
+/// cgroup.
 #[derive(Debug, Clone)]
 pub(crate) struct Leftovers {
     directory: PathBuf,
@@ -65,7 +66,8 @@ impl Leftovers {
         groups.filter(|group| group.is_dir()).collect()
     }
 
-    /// Returns the container cgroups: all children of the cluster's root cgroups, except the launcher's cgroup.
+    /// Returns the container cgroups: all children of the cluster's root cgroups, except the
+    /// launcher's cgroup.
     pub(crate) fn containers(&self) -> Vec<PathBuf> {
         let children = |root: PathBuf| std::fs::read_dir(root).into_iter().flatten().flatten();
         self.roots()
@@ -96,7 +98,8 @@ impl Leftovers {
         remove_pins(&self.pin_dir());
     }
 
-    /// Returns the number of entries in the eBPF map in which the agent keeps the usage counters of containers.
+    /// Returns the number of entries in the eBPF map in which the agent keeps the usage counters of
+    /// containers.
     pub(crate) fn ebpf_container_count(&self) -> usize {
         let layouts = std::fs::read_dir(self.pin_dir()).into_iter().flatten().flatten();
         let count = |layout: std::fs::DirEntry| {
@@ -126,8 +129,8 @@ fn collect_members(group: &Path, pids: &mut BTreeSet<i32>) {
     }
 }
 
-/// Removes the eBPF objects that are pinned below `pin_dir`, which detaches the programs. `pin_dir` has one
-/// subdirectory for each format version of the eBPF maps.
+/// Removes the eBPF objects that are pinned below `pin_dir`, which detaches the programs. `pin_dir`
+/// has one subdirectory for each format version of the eBPF maps.
 fn remove_pins(pin_dir: &Path) {
     let list = |directory: &Path| std::fs::read_dir(directory).into_iter().flatten().flatten();
     for layout in list(pin_dir) {
@@ -139,7 +142,8 @@ fn remove_pins(pin_dir: &Path) {
     let _ = std::fs::remove_dir(pin_dir);
 }
 
-/// Removes a cgroup tree, children first. Retries because a cgroup stays busy briefly after its last process is killed.
+/// Removes a cgroup tree, children first. Retries because a cgroup stays busy briefly after its
+/// last process is killed.
 fn remove_group(group: &Path) {
     let entries = std::fs::read_dir(group).into_iter().flatten().flatten();
     for entry in entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())) {

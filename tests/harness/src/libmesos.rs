@@ -7,7 +7,8 @@ use std::process::Command;
 pub const LIBMESOS_INSTALLER: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/src/libmesos_install.sh");
 
-/// Returns a Python interpreter that can import `mesos.scheduler` from the installation in `prefix`.
+/// Returns a Python interpreter that can import `mesos.scheduler` from the installation in
+/// `prefix`.
 pub fn python_with_libmesos(prefix: &Path) -> Command {
     let mut python = Command::new(prefix.join("bin/python"));
     python.env("LD_LIBRARY_PATH", prefix.join("lib")).env("LIBPROCESS_IP", "127.0.0.1");

@@ -65,7 +65,8 @@ impl Marathon {
         http_request(&self.address, &self.address, method, path, &body)
     }
 
-    /// Subscribes to the server-sent events at `path`, and returns their data. Ends after a minute of silence.
+    /// Subscribes to the server-sent events at `path`, and returns their data. Ends after a minute
+    /// of silence.
     pub fn events(&self, path: &str) -> Result<impl Iterator<Item = Value> + use<>> {
         let stream = send(&self.address, &self.address, "GET", path, "")?;
         let mut lines = BufReader::new(stream).lines().map_while(Result::ok);

@@ -15,7 +15,8 @@ use crate::directory::Directory;
 use crate::timeouts::{end_of, first_line, output};
 use crate::wait::eventually;
 
-/// Masters by index, each with a fixed address and directory. On drop, they are killed and their files removed.
+/// Masters by index, each with a fixed address and directory. On drop, they are killed and their
+/// files removed.
 pub struct Masters {
     directory: Directory,
     addresses: Vec<String>,
@@ -25,9 +26,9 @@ pub struct Masters {
     flags: Vec<String>,
 }
 
-/// Reserves a free port for a server by binding a socket to the port without listening. The kernel then gives the port
-/// to no other test, even while the server is down. The server can still bind the port, because its socket and the
-/// returned socket both have `SO_REUSEADDR`.
+/// Reserves a free port for a server by binding a socket to the port without listening. The kernel
+/// then gives the port to no other test, even while the server is down. The server can still bind
+/// the port, because its socket and the returned socket both have `SO_REUSEADDR`.
 pub fn reserve_port() -> std::io::Result<TcpSocket> {
     let socket = TcpSocket::new_v4()?;
     socket.set_reuseaddr(true)?;

@@ -11,7 +11,8 @@ use crate::{bash_with_downloads, binary, first_line, output};
 
 const SERVICES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../frameworks/services");
 
-/// Serves the working directory. Unlike `python3 -m http.server`, it does not look up the name of its address.
+/// Serves the working directory. Unlike `python3 -m http.server`, it does not look up the name of
+/// its address.
 const SERVER: &str = "import http.server, socketserver, sys
 server = socketserver.ThreadingTCPServer((sys.argv[1], 0), http.server.SimpleHTTPRequestHandler)
 print(server.server_address[1], flush=True)
@@ -25,13 +26,15 @@ pub struct Mirror {
 }
 
 impl Mirror {
-    /// Returns the directory with the sources of the built-in packages. `MEZZO_TEST_PACKAGES` overrides it.
+    /// Returns the directory with the sources of the built-in packages. `MEZZO_TEST_PACKAGES`
+    /// overrides it.
     pub fn packages() -> PathBuf {
         std::env::var_os("MEZZO_TEST_PACKAGES")
             .map_or(Path::new(SERVICES).join("packages"), PathBuf::from)
     }
 
-    /// Downloads the artifacts in the lock files of `packages` once, and returns the repository's directory.
+    /// Downloads the artifacts in the lock files of `packages` once, and returns the repository's
+    /// directory.
     pub fn download(packages: &[&str]) -> Result<PathBuf> {
         let directory = binary("mezzo")?
             .ancestors()

@@ -1,5 +1,5 @@
-//! Simulated hosts on one bridge: [`Network`]. Each direction between two hosts can be cut separately. Packets are then
-//! dropped silently, as with a broken cable, route or firewall.
+//! Simulated hosts on one bridge: [`Network`]. Each direction between two hosts can be cut
+//! separately. Packets are then dropped silently, as with a broken cable, route or firewall.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -13,7 +13,8 @@ use crate::wire::{Host, ip};
 
 /// Prefix of the isolated subnet. Host addresses start at .1.
 const NETWORK: [u8; 3] = [10, 78, 0];
-/// The nftables table for each host's drop rules, with a chain each for [`Network::cut`] and [`Network::drop_incoming`].
+/// The nftables table for each host's drop rules, with a chain each for [`Network::cut`] and
+/// [`Network::drop_incoming`].
 const TABLE: &str = "table ip cuts {
     chain input { type filter hook input priority 0; policy accept; }
     chain matches { type filter hook prerouting priority raw; policy accept; }
@@ -42,7 +43,8 @@ impl Network {
         let hosts = (0..count).map(|_| Host::new()).collect::<Result<Vec<_>>>()?;
         for (number, host) in hosts.iter().enumerate() {
             host.run(|| {
-                // `ip link … netns` selects a network namespace by the id of a thread in it, so get this thread's id.
+                // `ip link … netns` selects a network namespace by the id of a thread in it, so get
+                // this thread's id.
                 let thread = nix::unistd::gettid();
                 switch.run(|| {
                     ip(&format!("link add port{number} type veth peer name wire netns {thread}"))?;
@@ -77,8 +79,8 @@ impl Network {
         self.switch.run(|| ip(&format!("link set port{number} master switch")))
     }
 
-    /// Lets a host drop the packets from other hosts that meet one of the nftables `matches`, such as `tcp dport 5051`.
-    /// Replaces the matches of the previous call.
+    /// Lets a host drop the packets from other hosts that meet one of the nftables `matches`, such
+    /// as `tcp dport 5051`. Replaces the matches of the previous call.
     pub fn drop_incoming(&self, number: usize, matches: &[&str]) -> Result<()> {
         let mut rules = "flush chain ip cuts matches\n".to_owned();
         for condition in matches {
@@ -161,8 +163,8 @@ mod tests {
         assert_receives(0, b"the way back");
         send(0, 2, b"a third");
         assert_receives(2, b"a third");
-        // Restore the direction from host 0 to host 1. The packets that were dropped must not be delivered late, so
-        // "mended" must be the first packet that host 1 receives.
+        // Restore the direction from host 0 to host 1. The packets that were dropped must not be
+        // delivered late, so "mended" must be the first packet that host 1 receives.
         network.cut(&[(2, 1)]).expect("one direction should be restored");
         send(2, 1, b"lost");
         send(0, 1, b"mended");

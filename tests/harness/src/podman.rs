@@ -46,7 +46,8 @@ impl Podman {
     pub fn run_command_on(&self, network: &str) -> Command {
         let mut podman = self.command();
         podman.args(["run", "--rm", "--pull=never", "--network", network]);
-        // Pass low `--ulimit` values, because Podman's defaults may exceed the hard resource limits of this process.
+        // Pass low `--ulimit` values, because Podman's defaults may exceed the hard resource limits
+        // of this process.
         podman.args(["--ulimit=nofile=1024", "--ulimit=nproc=1024"]);
         podman.arg(format!("--cgroup-parent=/{}", self.cgroup));
         podman

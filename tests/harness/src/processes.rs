@@ -1,5 +1,5 @@
-//! Kills and restarts the processes of a cluster. A restart does not wait for the daemon to be ready, because the test
-//! may have configured the daemon to crash during startup.
+//! Kills and restarts the processes of a cluster. A restart does not wait for the daemon to be
+//! ready, because the test may have configured the daemon to crash during startup.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -50,8 +50,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Returns the daemon's exit status, or `None` if it is still running. Returns a successful status if the daemon
-    /// was never started or its exit has already been collected.
+    /// Returns the daemon's exit status, or `None` if it is still running. Returns a successful
+    /// status if the daemon was never started or its exit has already been collected.
     pub fn try_wait(&mut self, daemon: Daemon) -> Result<Option<ExitStatus>> {
         let child = match daemon {
             Daemon::Master => &mut self.master,
@@ -78,12 +78,13 @@ impl Cluster {
         self.launcher_processes("mezzo-launcher").next()
     }
 
-    /// Returns the PIDs of the processes named `process_name` in the launcher's cgroup, oldest first. The name is
-    /// `mezzo-launcher`, or `mezzo-zygote` for the launcher's helper process that forks containers.
+    /// Returns the PIDs of the processes named `process_name` in the launcher's cgroup, oldest
+    /// first. The name is `mezzo-launcher`, or `mezzo-zygote` for the launcher's helper process
+    /// that forks containers.
     fn launcher_processes(&self, process_name: &str) -> impl Iterator<Item = i32> {
         let groups = self.leftovers.roots().into_iter().map(|root| root.join("launcher"));
-        // A newly forked container briefly has the same process name as its parent. To exclude it, skip processes in a
-        // nested PID namespace and sort by age.
+        // A newly forked container briefly has the same process name as its parent. To exclude it,
+        // skip processes in a nested PID namespace and sort by age.
         let matching = groups.flat_map(|group| processes(&group)).filter(|pid| {
             name(*pid).as_deref() == Some(process_name) && !is_in_nested_pid_namespace(*pid)
         });
@@ -96,7 +97,8 @@ impl Cluster {
         self.launcher().map_or(Ok(false), kill_process)
     }
 
-    /// Kills the zygote, which forks the containers, with SIGKILL. Returns false if it was not running.
+    /// Kills the zygote, which forks the containers, with SIGKILL. Returns false if it was not
+    /// running.
     pub fn kill_zygote(&self) -> Result<bool> {
         self.launcher_processes("mezzo-zygote").next().map_or(Ok(false), kill_process)
     }
@@ -111,9 +113,10 @@ impl Cluster {
         kill_process(init.pid)
     }
 
-    /// Lists what ended tasks have leaked: processes, cgroups, mounts below the cluster's directory, files with a
-    /// container's exit status, and eBPF map entries. Call this after all tasks have ended and been cleaned up. The
-    /// daemons, the launcher and its two zygotes do not count as leaks.
+    /// Lists what ended tasks have leaked: processes, cgroups, mounts below the cluster's
+    /// directory, files with a container's exit status, and eBPF map entries. Call this after all
+    /// tasks have ended and been cleaned up. The daemons, the launcher and its two zygotes do not
+    /// count as leaks.
     pub fn leaks(&self) -> Vec<String> {
         let daemons = [&self.master, &self.agent].into_iter().flatten();
         let mut expected_pids: Vec<i32> =

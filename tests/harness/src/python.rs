@@ -7,8 +7,9 @@ use anyhow::{Context, Result, ensure};
 
 use crate::timeouts::output;
 
-/// Returns the interpreter of the virtual environment `name`, which is cached in the target directory. The script
-/// `install` receives the environment's directory and populates it on first use.
+/// Returns the interpreter of the virtual environment `name`, which is cached in the target
+/// directory. The script `install` receives the environment's directory and populates it on first
+/// use.
 ///
 /// # Errors
 /// Fails with the script's output if the script fails.
@@ -35,8 +36,8 @@ pub fn installed(name: &str, install: &Path) -> Result<PathBuf> {
     Ok(directory)
 }
 
-/// Returns a `bash` command that leaves the test's own network namespace (`private_network.sh`), from which no package
-/// can be downloaded.
+/// Returns a `bash` command that leaves the test's own network namespace (`private_network.sh`),
+/// from which no package can be downloaded.
 pub fn bash_with_downloads() -> Command {
     let Ok(namespace) = std::env::var("MEZZO_TEST_HOST_NETWORK") else {
         return Command::new("bash");

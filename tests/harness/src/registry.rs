@@ -20,7 +20,8 @@ use crate::wait::retry;
 
 const BUILD_SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/busybox_image.sh");
 
-/// An htpasswd line for the user `me` with the password `secret`, hashed by bcrypt with the lowest cost.
+/// An htpasswd line for the user `me` with the password `secret`, hashed by bcrypt with the lowest
+/// cost.
 const PASSWORDS: &str = "me:$2y$04$L3yibjv.tGOdh/8AJtl80O5OqHmq1qlglP1NmKDEcg4hB5a.oZyO6";
 
 /// A running `docker-registry`. Dropping it ends the process and removes its files.
@@ -37,7 +38,8 @@ impl Registry {
         Self::start_with(false)
     }
 
-    /// Starts a registry that accepts only the credentials of [`docker_config`](Self::docker_config).
+    /// Starts a registry that accepts only the credentials of
+    /// [`docker_config`](Self::docker_config).
     pub fn start_private() -> Result<Self> {
         Self::start_with(true)
     }
@@ -74,8 +76,8 @@ impl Registry {
         &self.address
     }
 
-    /// Forwards the registry's port on the loopback interface of `agent`, until the test ends. With default settings,
-    /// an agent uses plain HTTP only on loopback.
+    /// Forwards the registry's port on the loopback interface of `agent`, until the test ends. With
+    /// default settings, an agent uses plain HTTP only on loopback.
     pub fn serve_to(&self, agent: &Machine) -> Result<()> {
         let address = self.address.clone();
         let listener = agent.host().run(|| TcpListener::bind(&address))?;
@@ -88,15 +90,16 @@ impl Registry {
         Ok(())
     }
 
-    /// Builds and pushes the image `name`, and returns its full name. `script` runs in the image's root directory.
-    /// `config` are options of `umoci config`.
+    /// Builds and pushes the image `name`, and returns its full name. `script` runs in the image's
+    /// root directory. `config` are options of `umoci config`.
     pub fn push_busybox(&self, name: &str, script: &str, config: &[&str]) -> Result<String> {
         run(Command::new(BUILD_SCRIPT).arg(self.local_reference(name)).arg(script).args(config))?;
         self.push(name)
     }
 
-    /// Returns the reference to the local copy of the image `name`, as `<OCI layout directory>:<tag>`. `umoci` accepts
-    /// this form directly, and `skopeo` with the prefix `oci:`.
+    /// Returns the reference to the local copy of the image `name`, as
+    /// `<OCI layout directory>:<tag>`. `umoci` accepts this form directly, and `skopeo` with the
+    /// prefix `oci:`.
     pub fn local_reference(&self, name: &str) -> String {
         format!("{}:{name}", self.layout().display())
     }

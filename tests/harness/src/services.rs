@@ -18,7 +18,8 @@ const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// Settings of a [`ServiceCluster`].
 #[derive(Clone, Debug, Default)]
 pub struct ServiceOptions {
-    /// Number of agents. Agent N is in one of three racks, and has the host name `agentN` unless `agent_flags` names a host.
+    /// Number of agents. Agent N is in one of three racks, and has the host name `agentN` unless
+    /// `agent_flags` names a host.
     pub agents: usize,
     /// Gives each agent its own network namespace and address. Otherwise all agents share loopback.
     pub separate_hosts: bool,
@@ -30,7 +31,8 @@ pub struct ServiceOptions {
     pub without_secrets_key: bool,
 }
 
-/// A master, agents, the service scheduler and a mirror. Dropping the cluster kills all their processes.
+/// A master, agents, the service scheduler and a mirror. Dropping the cluster kills all their
+/// processes.
 pub struct ServiceCluster {
     options: ServiceOptions,
     schedulers: Vec<Child>,
@@ -94,7 +96,8 @@ impl ServiceCluster {
         Ok(cluster)
     }
 
-    /// Runs `action` in the network namespace of the clients, which does not resolve the names of nodes.
+    /// Runs `action` in the network namespace of the clients, which does not resolve the names of
+    /// nodes.
     pub fn as_client<T: Send>(&self, action: impl FnOnce() -> T + Send) -> T {
         on_host(&self.network, 0, action)
     }
@@ -143,8 +146,9 @@ impl ServiceCluster {
         Ok(String::from_utf8(output.stdout)?)
     }
 
-    /// Deploys a service with the profile `dev`, the host's programs, and the nodes of a type on different agents.
-    /// `package` is a directory, absolute or in `frameworks/services/packages`. Returns the status.
+    /// Deploys a service with the profile `dev`, the host's programs, and the nodes of a type on
+    /// different agents. `package` is a directory, absolute or in `frameworks/services/packages`.
+    /// Returns the status.
     pub fn create(&self, package: &str, name: &str, flags: &str) -> Result<Value> {
         let placement = if self.agents.len() > 1 { "--set placement=@agent:UNIQUE" } else { "" };
         let runtime = if flags.contains("runtime=") { "" } else { "--set runtime=host" };
@@ -168,7 +172,8 @@ impl ServiceCluster {
         )?)
     }
 
-    /// Waits up to ten minutes for a status that satisfies `condition`. Fails at once if a plan fails.
+    /// Waits up to ten minutes for a status that satisfies `condition`. Fails at once if a plan
+    /// fails.
     pub fn wait_for(&self, name: &str, condition: impl Fn(&Value) -> bool) -> Result<Value> {
         let start = Instant::now();
         let mut reported = Value::Null;
@@ -216,7 +221,8 @@ impl ServiceCluster {
         Ok(())
     }
 
-    /// Cuts a node's agent off from all other hosts, or connects it again. On loopback, freezes or thaws the node.
+    /// Cuts a node's agent off from all other hosts, or connects it again. On loopback, freezes or
+    /// thaws the node.
     pub fn isolate(&self, node: &Value, is_isolated: bool) -> Result<()> {
         let Some(network) = &self.network else {
             return self.signal(node, if is_isolated { Signal::SIGSTOP } else { Signal::SIGCONT });

@@ -1,4 +1,5 @@
-//! A static web site on a secure cluster of several machines, for experiments with their failures: [`Site`].
+//! A static web site on a secure cluster of several machines, for experiments with their failures:
+//! [`Site`].
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -27,7 +28,8 @@ impl Default for SiteOptions {
     }
 }
 
-/// A cluster that `mezzo cluster` has set up with default settings. Machines are named by their addresses.
+/// A cluster that `mezzo cluster` has set up with default settings. Machines are named by their
+/// addresses.
 pub struct Site {
     /// The laptop of a developer with the role `site`.
     pub laptop: Machine,
@@ -86,12 +88,14 @@ impl Site {
         self.machines.get_mut(&ip).expect("the address should belong to a master or an agent")
     }
 
-    /// Runs a `mezzo` command as the developer, and returns its stdout. Spaces separate the arguments.
+    /// Runs a `mezzo` command as the developer, and returns its stdout. Spaces separate the
+    /// arguments.
     pub fn run(&self, command: &str) -> Result<String> {
         self.laptop.run(&Vec::from_iter(command.split(' ')))
     }
 
-    /// Creates the app `web` with one instance on each agent. The Bash `script` must end with [`SERVER`](Self::SERVER).
+    /// Creates the app `web` with one instance on each agent. The Bash `script` must end with
+    /// [`SERVER`](Self::SERVER).
     pub fn deploy(&self, script: &str) -> Result<()> {
         let instances = self.agents.len();
         let command = format!(
@@ -116,7 +120,8 @@ impl Site {
         Ok(serde_json::from_value(status["instances"].take())?)
     }
 
-    /// Waits until the instances of the app `web` have exactly these `states`, in any order. Returns the instances.
+    /// Waits until the instances of the app `web` have exactly these `states`, in any order.
+    /// Returns the instances.
     pub fn wait_for_states(&self, states: &[&str]) -> Result<Vec<Value>> {
         let mut expected = states.to_vec();
         expected.sort_unstable();
@@ -130,7 +135,8 @@ impl Site {
         })
     }
 
-    /// Waits until all masters can vote, all agents are active, and the scheduler answers the developer.
+    /// Waits until all masters can vote, all agents are active, and the scheduler answers the
+    /// developer.
     pub fn wait_for_members(&self) -> Result<()> {
         retry("all masters and agents", || {
             for (list, state, count) in [
@@ -147,12 +153,14 @@ impl Site {
         })
     }
 
-    /// Returns the init processes of all containers, also on machines that the masters cannot reach.
+    /// Returns the init processes of all containers, also on machines that the masters cannot
+    /// reach.
     pub fn inits(&self) -> Vec<Init> {
         self.machines.values().flat_map(Machine::inits).collect()
     }
 
-    /// Drops the packets between the daemons of masters and agents. The routers still reach the instances.
+    /// Drops the packets between the daemons of masters and agents. The routers still reach the
+    /// instances.
     pub fn cut_off_agents(&self) -> Result<()> {
         for agent in &self.agents {
             self.machine(*agent).drop_incoming(&["tcp sport 5050", "tcp dport 5051"])?;
@@ -164,7 +172,8 @@ impl Site {
             .try_for_each(|master| self.machine(*master).drop_incoming(&[&from_agents]))
     }
 
-    /// Calls [`Machine::drop_incoming`] for all masters and agents. Without `matches`, all packets arrive again.
+    /// Calls [`Machine::drop_incoming`] for all masters and agents. Without `matches`, all packets
+    /// arrive again.
     pub fn drop_incoming(&self, matches: &[&str]) -> Result<()> {
         self.machines.values().try_for_each(|machine| machine.drop_incoming(matches))
     }

@@ -22,7 +22,8 @@ pub struct Tab {
 }
 
 impl Tab {
-    /// Connects to a master. `query` is empty or starts with `?`. The error of a refusal has the HTTP status.
+    /// Connects to a master. `query` is empty or starts with `?`. The error of a refusal has the
+    /// HTTP status.
     pub fn open(address: &str, query: &str, headers: &[(&str, &str)]) -> Result<Self> {
         let mut request =
             ClientRequestBuilder::new(format!("ws://{address}/ui/api/socket{query}").parse()?);
@@ -54,7 +55,8 @@ impl Tab {
         self.until(id, |_| true)
     }
 
-    /// Returns the next data of request `id` that is wanted. If the request ends first, the error has its last message.
+    /// Returns the next data of request `id` that is wanted. If the request ends first, the error
+    /// has its last message.
     pub fn until(&mut self, id: u64, mut is_wanted: impl FnMut(&Value) -> bool) -> Result<Value> {
         let deadline = Instant::now() + scaled_timeout(TIMEOUT_S);
         let mut data = Value::Null;

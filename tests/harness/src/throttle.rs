@@ -22,8 +22,9 @@ pub enum Speed {
     Full,
 }
 
-/// A cgroup that throttles writes to one disk. Dropping it lifts the limit and removes the cgroup. Drop it before
-/// waiting for its processes to exit, because a process that is blocked in a throttled write cannot exit.
+/// A cgroup that throttles writes to one disk. Dropping it lifts the limit and removes the cgroup.
+/// Drop it before waiting for its processes to exit, because a process that is blocked in a
+/// throttled write cannot exit.
 #[derive(Debug)]
 pub struct Throttle {
     group: PathBuf,
@@ -33,10 +34,12 @@ pub struct Throttle {
 }
 
 impl Throttle {
-    /// Moves the process `pid` into a new cgroup, initially without a limit. Its existing children are not moved.
+    /// Moves the process `pid` into a new cgroup, initially without a limit. Its existing children
+    /// are not moved.
     ///
     /// # Errors
-    /// Fails if neither the `blkio` controller (cgroup v1) nor the `io` controller (v2) is available.
+    /// Fails if neither the `blkio` controller (cgroup v1) nor the `io` controller (v2) is
+    /// available.
     pub fn attach(pid: i32, disk: &Disk) -> Result<Self> {
         let unified = Path::new(UNIFIED).join("cgroup.controllers").exists();
         let root = Path::new(if unified { UNIFIED } else { LEGACY });
@@ -65,7 +68,8 @@ impl Throttle {
     /// Sets the speed, which also applies to writes that are already queued.
     pub fn set(&self, speed: Speed) -> Result<()> {
         let device = &self.device;
-        // The limits in write operations per second and in bytes per second. `None` means unlimited.
+        // The limits in write operations per second and in bytes per second. `None` means
+        // unlimited.
         let (writes, bytes) = match speed {
             Speed::Slow => (Some(1), None),
             Speed::Stuck => (None, Some(1)),

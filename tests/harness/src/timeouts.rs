@@ -9,12 +9,15 @@ use anyhow::{Context, Result, bail};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-/// Timeout for a child process, in seconds. It is more than five times what any process in the tests needs.
+/// Timeout for a child process, in seconds. It is more than five times what any process in the
+/// tests needs.
 const PROCESS_TIMEOUT_S: u64 = 300;
-/// Timeout for reading the output of a killed process, in seconds. Its children may keep the pipe open.
+/// Timeout for reading the output of a killed process, in seconds. Its children may keep the pipe
+/// open.
 const OUTPUT_TIMEOUT_S: u64 = 10;
 
-/// Returns a timeout of `seconds`, multiplied by `MEZZO_TEST_TIME_SCALE` on slow machines such as emulators.
+/// Returns a timeout of `seconds`, multiplied by `MEZZO_TEST_TIME_SCALE` on slow machines such as
+/// emulators.
 ///
 /// # Panics
 /// Panics if the variable is not an integer.
@@ -28,7 +31,8 @@ pub fn scaled_timeout(seconds: u64) -> Duration {
 /// Runs [`Command::output`] with empty stdin and a timeout.
 ///
 /// # Errors
-/// Fails if the command cannot start, or is killed after five minutes. A timeout error includes the output.
+/// Fails if the command cannot start, or is killed after five minutes. A timeout error includes the
+/// output.
 pub fn output(command: &mut Command) -> Result<Output> {
     let spawned =
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();

@@ -11,7 +11,8 @@ use crate::{Machine, Reply, eventually, http_request};
 
 /// Pause between two requests to the same router.
 const INTERVAL: Duration = Duration::from_millis(50);
-/// Number of new requests that each router must answer before a check passes: several for each instance of a small app.
+/// Number of new requests that each router must answer before a check passes: several for each
+/// instance of a small app.
 const FRESH_VISITS: usize = 10;
 
 /// A finished request.
@@ -33,7 +34,8 @@ impl Visit {
     }
 }
 
-/// One client for each router. The clients never repeat a failed request. Dropping this value ends them.
+/// One client for each router. The clients never repeat a failed request. Dropping this value ends
+/// them.
 pub struct Visitors {
     routers: Vec<String>,
     visits: Arc<Mutex<Vec<Visit>>>,
@@ -42,8 +44,8 @@ pub struct Visitors {
 }
 
 impl Visitors {
-    /// Starts to request `path` of the virtual host `host`, from the machine `client`. Returns when each of the `routers`
-    /// has served the page.
+    /// Starts to request `path` of the virtual host `host`, from the machine `client`. Returns when
+    /// each of the `routers` has served the page.
     pub fn start(
         client: &Machine,
         routers: Vec<String>,

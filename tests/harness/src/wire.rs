@@ -1,4 +1,5 @@
-//! Two simulated hosts: network namespaces connected by a veth pair. A cut wire drops packets silently.
+//! Two simulated hosts: network namespaces connected by a veth pair. A cut wire drops packets
+//! silently.
 
 use std::fs::File;
 use std::process::Command;
@@ -48,7 +49,8 @@ impl Host {
         Ok(String::from_utf8(output.stdout)?)
     }
 
-    /// Runs `action` in this namespace. Sockets and processes that it creates stay in the namespace.
+    /// Runs `action` in this namespace. Sockets and processes that it creates stay in the
+    /// namespace.
     pub fn run<T: Send>(&self, action: impl FnOnce() -> T + Send) -> T {
         let enter = || {
             setns(&self.namespace, CloneFlags::CLONE_NEWNET)
@@ -75,7 +77,8 @@ impl Wire {
     pub fn new() -> Result<Wire> {
         let wire = Wire { near: Host::new()?, far: Host::new()? };
         wire.far.run(|| {
-            // `ip link … netns` selects a network namespace by the id of a thread in it, so get this thread's id.
+            // `ip link … netns` selects a network namespace by the id of a thread in it, so get
+            // this thread's id.
             let thread = nix::unistd::gettid();
             wire.near.run(|| {
                 ip(&format!("link add wire type veth peer name wire netns {thread}"))?;

@@ -27,7 +27,8 @@ const ELECTION_PORT: u16 = 3888;
 /// ZooKeeper's `tickTime`, the unit of its timeouts, in milliseconds.
 const TICK_MS: u32 = 250;
 
-/// Number of ensembles started by this process. Each gets its own IP addresses, which avoids races for free ports.
+/// Number of ensembles started by this process. Each gets its own IP addresses, which avoids races
+/// for free ports.
 static ENSEMBLES_STARTED: AtomicU8 = AtomicU8::new(0);
 
 /// A group of ZooKeeper servers. Dropping it kills them.
@@ -178,15 +179,16 @@ impl Ensemble {
 impl Drop for Ensemble {
     fn drop(&mut self) {
         for child in self.servers.iter_mut().filter_map(|server| server.running.as_mut()) {
-            // Kill the server, so that a failing test does not leak it. Ignore errors: it may have exited already.
+            // Kill the server, so that a failing test does not leak it. Ignore errors: it may have
+            // exited already.
             let _ = child.kill();
             let _ = child.wait();
         }
     }
 }
 
-/// Returns an address in 127.0.0.0/8. The two middle octets come from this process's PID, and the last octet from the
-/// numbers `ensemble` and `server`.
+/// Returns an address in 127.0.0.0/8. The two middle octets come from this process's PID, and the
+/// last octet from the numbers `ensemble` and `server`.
 fn address(ensemble: u8, server: u8) -> IpAddr {
     let process = std::process::id();
     let [_, _, high, low] = process.to_be_bytes();

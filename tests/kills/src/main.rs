@@ -1,11 +1,12 @@
-//! Kills the processes of a cluster under load and checks that no task or update is lost. Processes get `kill -9` alone
-//! and together, at random times and at every fault point.
+//! Kills the processes of a cluster under load and checks that no task or update is lost. Processes
+//! get `kill -9` alone and together, at random times and at every fault point.
 //!
 //! - `nested`: launches nested and standalone containers, and checks them.
 //! - `schedule`: generates the kills from a seed.
 //! - `testbed`: runs the cluster and executes the kills.
 //!
-//! The load of tasks and its checks come from `mezzo-tests-load`. Its framework process is killed and restarted too.
+//! The load of tasks and its checks come from `mezzo-tests-load`. Its framework process is killed
+//! and restarted too.
 
 mod nested;
 mod schedule;
@@ -46,8 +47,8 @@ fn main() -> ExitCode {
 fn inject_faults(testbed: &mut Testbed, seed: u64, kills: u32, verbose: bool) -> Result<()> {
     let start = Instant::now();
     let mut reported_hundreds = 0;
-    // Leave out this fault point. A master reaches it only while it creates a new cluster, so a restarted master never
-    // does.
+    // Leave out this fault point. A master reaches it only while it creates a new cluster, so a
+    // restarted master never does.
     let is_repeatable = |name: &&str| *name != "master.start.founded";
     let points: Vec<_> = testbed::fault_points().filter(is_repeatable).collect();
     for (number, step) in Schedule::new(seed, &points).enumerate() {

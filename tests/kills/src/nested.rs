@@ -24,9 +24,11 @@ use self::client::Client;
 /// The knowledge that the clients and the testbed share.
 #[derive(Debug, Default)]
 pub struct Ledger {
-    /// Names of the tasks and containers whose init the test has killed. Add a name before the kill.
+    /// Names of the tasks and containers whose init the test has killed. Add a name before the
+    /// kill.
     pub killed_inits: BTreeSet<String>,
-    /// Number of kills of the launcher or its zygote. Count a kill afterwards, but before the agent restarts.
+    /// Number of kills of the launcher or its zygote. Count a kill afterwards, but before the agent
+    /// restarts.
     pub launcher_kills: u32,
     pub agent_kills: u32,
     pub tally: NestedTally,
@@ -53,8 +55,8 @@ pub struct NestedLoad {
 }
 
 impl NestedLoad {
-    /// Starts a client that nests containers in `task`, and a client that nests them in standalone containers. Each
-    /// container records its starts in a file in the new directory `witnesses`.
+    /// Starts a client that nests containers in `task`, and a client that nests them in standalone
+    /// containers. Each container records its starts in a file in the new directory `witnesses`.
     pub fn start(&mut self, agent: &str, task: String, witnesses: &Path, seed: u64) -> Result<()> {
         std::fs::create_dir(witnesses).context("cannot create the directory for witness files")?;
         for (stream, task) in (0..).zip([Some(task), None]) {
@@ -87,8 +89,8 @@ impl NestedLoad {
     }
 }
 
-/// Lists the records and cgroups of nested containers. Call it while the parent task still runs, because the end of a
-/// parent removes both.
+/// Lists the records and cgroups of nested containers. Call it while the parent task still runs,
+/// because the end of a parent removes both.
 pub fn leaks(cluster: &Cluster) -> Vec<String> {
     let entries = |directory: PathBuf| std::fs::read_dir(directory).into_iter().flatten().flatten();
     let records = entries(cluster.directory().join("run/nested"));

@@ -29,7 +29,8 @@ const ALL: [Target; 6] = [
 pub struct Trap {
     pub target: Target,
     pub point: &'static str,
-    /// Number of times that the process must reach the fault point before the point fires; 1 means the first time.
+    /// Number of times that the process must reach the fault point before the point fires; 1 means
+    /// the first time.
     pub hit: u32,
 }
 
@@ -38,13 +39,13 @@ pub struct Trap {
 pub enum Fault {
     /// Kills all `targets` at once, `after_ms` after the previous step.
     Timed { targets: Vec<Target>, after_ms: u64 },
-    /// Restarts a daemon with a fault point enabled. A fault point is a named place in the code at which the process
-    /// kills itself.
+    /// Restarts a daemon with a fault point enabled. A fault point is a named place in the code at
+    /// which the process kills itself.
     Point { trap: Trap },
 }
 
-/// One step of the kill schedule. If `awaits_recovery` is set, the test checks that the cluster works again
-/// before the next step: it waits until another task has ended.
+/// One step of the kill schedule. If `awaits_recovery` is set, the test checks that the cluster
+/// works again before the next step: it waits until another task has ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Step {
     pub fault: Fault,
@@ -66,7 +67,8 @@ fn targets_reaching(point: &str) -> &'static [Target] {
 pub struct Schedule {
     random: Random,
     points: Vec<&'static str>,
-    /// Fault points that the schedule has not used yet. The list is refilled from `points` when it is empty.
+    /// Fault points that the schedule has not used yet. The list is refilled from `points` when it
+    /// is empty.
     unused_points: Vec<&'static str>,
 }
 
@@ -82,7 +84,8 @@ impl Iterator for Schedule {
 
     fn next(&mut self) -> Option<Step> {
         let awaits_recovery = self.random.percent(70);
-        // Half of the steps kill a process at a fault point. Every point is used once before any point is repeated.
+        // Half of the steps kill a process at a fault point. Every point is used once before any
+        // point is repeated.
         if !self.points.is_empty() && self.random.percent(50) {
             if self.unused_points.is_empty() {
                 self.unused_points.clone_from(&self.points);

@@ -19,26 +19,29 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Timeout for a task to end after a kill, and for all tasks to end when the test stops.
 pub const TIMEOUT: Duration = Duration::from_secs(120);
 pub const WAIT: Wait = Wait { timeout: TIMEOUT, pause_max: POLL_INTERVAL };
-/// Time that a daemon gets to reach the enabled fault point, a place in its code where it kills itself. After that
-/// time, the test kills the process.
+/// Time that a daemon gets to reach the enabled fault point, a place in its code where it kills
+/// itself. After that time, the test kills the process.
 const FAULT_POINT_TIMEOUT: Duration = Duration::from_millis(1500);
 
-/// The state of the kill test: the cluster, the workload that runs on it, and the number of kills so far.
+/// The state of the kill test: the cluster, the workload that runs on it, and the number of kills
+/// so far.
 pub struct Testbed {
-    /// Directory for the file `seen`, in which the daemons list the fault points that they have reached.
+    /// Directory for the file `seen`, in which the daemons list the fault points that they have
+    /// reached.
     directory: TempDir,
     load: Load,
     pub nested: NestedLoad,
     cluster: Cluster,
-    /// Random number generator that picks the container to kill. The kill schedule cannot pick it in advance, because
-    /// it does not know which containers will be running.
+    /// Random number generator that picks the container to kill. The kill schedule cannot pick it
+    /// in advance, because it does not know which containers will be running.
     random: Random,
     pub kills: u32,
-    /// Number of processes that killed themselves at a fault point, as opposed to being killed by the test.
+    /// Number of processes that killed themselves at a fault point, as opposed to being killed by
+    /// the test.
     pub fault_point_kills: u32,
     traps_armed: u32,
-    /// True if the agent may exit once without failing the test. The agent can exit if a fault point kills
-    /// `mezzo-launcher` while the agent is starting.
+    /// True if the agent may exit once without failing the test. The agent can exit if a fault
+    /// point kills `mezzo-launcher` while the agent is starting.
     agent_may_exit: bool,
 }
 
@@ -103,7 +106,8 @@ impl Testbed {
     pub fn run_step(&mut self, step: &Step) -> Result<()> {
         match &step.fault {
             Fault::Timed { targets, after_ms } => {
-                // The schedule picks a random delay, so that kills hit the processes at different stages of their work.
+                // The schedule picks a random delay, so that kills hit the processes at different
+                // stages of their work.
                 std::thread::sleep(Duration::from_millis(*after_ms));
                 for target in targets {
                     self.kill(*target)?;
@@ -162,8 +166,8 @@ impl Testbed {
         Ok(running)
     }
 
-    /// Restarts the master, the agent and the framework if they are not running. The launcher needs no restart here,
-    /// because the agent restarts it.
+    /// Restarts the master, the agent and the framework if they are not running. The launcher needs
+    /// no restart here, because the agent restarts it.
     fn respawn(&mut self, environment: &[(&str, &str)]) -> Result<()> {
         for daemon in [Daemon::Master, Daemon::Agent] {
             if self.cluster.try_wait(daemon)?.is_some() {
@@ -176,7 +180,8 @@ impl Testbed {
         Ok(())
     }
 
-    /// Restarts a daemon with a fault point enabled, and waits until the process reaches that point and kills itself.
+    /// Restarts a daemon with a fault point enabled, and waits until the process reaches that point
+    /// and kills itself.
     fn trigger(&mut self, trap: Trap) -> Result<()> {
         let target = trap.target;
         let daemon = match target {
@@ -189,8 +194,8 @@ impl Testbed {
         }
         self.kill(if daemon == Daemon::Master { Target::Master } else { Target::Agent })?;
         self.traps_armed += 1;
-        // A process kills itself at the fault point only if it can delete this file. So at most one process dies, and a
-        // missing file shows that the fault point fired.
+        // A process kills itself at the fault point only if it can delete this file. So at most one
+        // process dies, and a missing file shows that the fault point fired.
         let token = self.load.path(&format!("trap.{}", self.traps_armed));
         File::create(&token).context("cannot create the fault point's token file")?;
         let points = format!("{}=kill@{}", trap.point, trap.hit);
@@ -210,8 +215,8 @@ impl Testbed {
             self.kill(target)?;
         }
         if target != Target::Launcher {
-            // Make sure that the daemon is dead before restarting it. It may have hit the fault point but not exited
-            // yet.
+            // Make sure that the daemon is dead before restarting it. It may have hit the fault
+            // point but not exited yet.
             self.kill_daemon(daemon)?;
         }
         self.respawn(&[])
@@ -289,8 +294,9 @@ impl Testbed {
     }
 }
 
-/// Returns the fault points that the load can reach. The load has no revocable tasks, because an eviction would look
-/// like a lost task; the end-to-end tests in `lending` kill the agent at those points.
+/// Returns the fault points that the load can reach. The load has no revocable tasks, because an
+/// eviction would look like a lost task; the end-to-end tests in `lending` kill the agent at those
+/// points.
 pub(crate) fn fault_points() -> impl Iterator<Item = &'static str> {
     POINTS.iter().map(|point| point.name).filter(|name| !name.starts_with("agent.revocable."))
 }

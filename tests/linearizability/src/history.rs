@@ -20,7 +20,8 @@ pub struct Operation<V> {
     pub client: u64,
     pub call: Call<V>,
     pub invoked: u64,
-    /// Time of the response, or `None` if the outcome is unknown. Omit unanswered reads from the history.
+    /// Time of the response, or `None` if the outcome is unknown. Omit unanswered reads from the
+    /// history.
     pub returned: Option<u64>,
 }
 
@@ -152,7 +153,8 @@ mod tests {
     fn accepts_linearizable_histories() {
         check(&[], "");
         check(&[(Read(0), 1, Some(2)), (Write(1), 3, Some(4)), (Read(1), 5, Some(6))], "");
-        // During a write, reads may return either value, but never the old value after the new value.
+        // During a write, reads may return either value, but never the old value after the new
+        // value.
         check(&[(Write(1), 1, Some(9)), (Read(0), 2, Some(3)), (Read(1), 4, Some(5))], "");
         // An unanswered write may take effect at any time, or never.
         check(&[(Write(1), 1, None), (Read(0), 5, Some(6)), (Read(1), 8, Some(9))], "");
@@ -161,7 +163,8 @@ mod tests {
 
     #[test]
     fn rejects_non_linearizable_histories() {
-        // A read returns the initial value after a write has completed: either the write was lost or the read is stale.
+        // A read returns the initial value after a write has completed: either the write was lost
+        // or the read is stale.
         check(&[(Write(1), 1, Some(2)), (Read(0), 3, Some(4))], "overwritten value reappeared");
         check(&[(Read(7), 1, Some(2))], "never written");
         check(&[(Read(1), 1, Some(2)), (Write(1), 3, Some(4))], "before");
@@ -178,8 +181,8 @@ mod tests {
 
     /// Checks linearizability by trying all orders.
     fn is_linearizable(value: u8, remaining: &[(Call<u8>, u64, Option<u64>)]) -> bool {
-        // The remaining operations are all writes with an unknown outcome. Such writes may never take effect, so the
-        // order is complete.
+        // The remaining operations are all writes with an unknown outcome. Such writes may never
+        // take effect, so the order is complete.
         if remaining.iter().all(|(_, _, returned)| returned.is_none()) {
             return true;
         }

@@ -1,5 +1,5 @@
-//! The load framework: a separate process that launches tasks continuously. It can be killed at any time and resumes
-//! from its journal.
+//! The load framework: a separate process that launches tasks continuously. It can be killed at any
+//! time and resumes from its journal.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -52,8 +52,8 @@ struct LoadScheduler {
     connected: bool,
 }
 
-/// Launches tasks until the file `stop` appears next to the journal. Then kills the long-running tasks and waits for
-/// all tasks to end.
+/// Launches tasks until the file `stop` appears next to the journal. Then kills the long-running
+/// tasks and waits for all tasks to end.
 pub fn run(arguments: Arguments) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.context("cannot start the async runtime")?.block_on(launch(arguments))
@@ -115,9 +115,9 @@ fn replay_journal(entries: &[Entry]) -> (BTreeMap<String, OpenTask>, u64) {
     (open_tasks, next_number)
 }
 
-/// Returns true if `update` is the last status update to expect for its task: a terminal update or TASK_UNKNOWN.
-/// Returns false for a reconciliation answer that reports the task's latest state, even if that state is terminal,
-/// because the agent's own terminal update is still to come.
+/// Returns true if `update` is the last status update to expect for its task: a terminal update or
+/// TASK_UNKNOWN. Returns false for a reconciliation answer that reports the task's latest state,
+/// even if that state is terminal, because the agent's own terminal update is still to come.
 pub fn is_last_update(update: &Update) -> bool {
     let state = v1::TaskState::from_str_name(&update.state);
     let terminal = state.is_some_and(is_terminal) || update.state == "TASK_UNKNOWN";
@@ -141,8 +141,8 @@ impl LoadScheduler {
                 event = events.next() => self.handle_event(event.context("the subscription ended")?).await?,
                 _ = interval.tick() => {
                     self.reconcile_and_retry(stopping).await?;
-                    // On a slow machine the next round is already due. Without a pause, the rounds would cause
-                    // answers faster than this loop reads them.
+                    // On a slow machine the next round is already due. Without a pause, the rounds
+                    // would cause answers faster than this loop reads them.
                     interval.reset();
                 }
             }
@@ -225,8 +225,8 @@ impl LoadScheduler {
                         self.journal.write(&Entry::Refused { task, message })?;
                     }
                 }
-                // The outcome of the launch is unknown. A later reconciliation will show whether the tasks were
-                // launched.
+                // The outcome of the launch is unknown. A later reconciliation will show whether
+                // the tasks were launched.
                 Err(error) => ignore_expected_error(Err(error))?,
             }
         }
@@ -276,7 +276,8 @@ impl LoadScheduler {
             if self.kind(&id) == Some(Kind::IsKilled) || (stopping && is_long_running) {
                 self.kill(&id).await?;
             } else if is_long_running {
-                // The master refuses growth that does not fit, so vary the size around the task's original size.
+                // The master refuses growth that does not fit, so vary the size around the task's
+                // original size.
                 let step = (self.next_number % 3) as f64;
                 let size = TaskSize::new().cpus(0.04 + step / 100.0).mem(32.0 + step);
                 ignore_expected_error(
@@ -297,8 +298,8 @@ impl LoadScheduler {
     }
 }
 
-/// Ignores disconnections, and rejected calls about tasks that may have ended in the meantime. Any other error is a bug
-/// in this program or in the master.
+/// Ignores disconnections, and rejected calls about tasks that may have ended in the meantime. Any
+/// other error is a bug in this program or in the master.
 fn ignore_expected_error(result: Result<(), CallError>) -> Result<()> {
     match result {
         Ok(()) | Err(CallError::Disconnected { .. }) => Ok(()),

@@ -1,4 +1,5 @@
-//! Command line and failure reporting for the programs that inject faults into a cluster under load.
+//! Command line and failure reporting for the programs that inject faults into a cluster under
+//! load.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -19,8 +20,8 @@ pub trait Testbed: Sized {
     /// Returns the last lines of all logs.
     fn logs(&self) -> String;
 
-    /// Returns the files to save after a failure, each with a unique name for its copy: the logs, the framework's
-    /// journal, and the witness file in which tasks record their start.
+    /// Returns the files to save after a failure, each with a unique name for its copy: the logs,
+    /// the framework's journal, and the witness file in which tasks record their start.
     fn files(&self) -> Vec<(PathBuf, String)>;
 }
 
@@ -51,8 +52,8 @@ enum Command {
 }
 
 impl Harness {
-    /// Starts the cluster and calls `inject_faults`. On failure, prints the error and a command line that
-    /// reproduces the run: `command` with this run's seed.
+    /// Starts the cluster and calls `inject_faults`. On failure, prints the error and a command
+    /// line that reproduces the run: `command` with this run's seed.
     pub fn run<T: Testbed>(
         self,
         command: &str,

@@ -1,5 +1,5 @@
-//! The framework's write-ahead journal. Each entry is one line of JSON, appended in a single write so that `kill -9`
-//! leaves only complete lines.
+//! The framework's write-ahead journal. Each entry is one line of JSON, appended in a single write
+//! so that `kill -9` leaves only complete lines.
 
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom, Write};

@@ -15,7 +15,8 @@ const MAX_SHOWN: usize = 20;
 
 /// A task workload on a cluster. Dropping it kills the framework process.
 pub struct Load {
-    /// Directory for the framework's log and journal, and for the file in which tasks record their start.
+    /// Directory for the framework's log and journal, and for the file in which tasks record their
+    /// start.
     directory: PathBuf,
     masters: String,
     seed: u64,
@@ -40,13 +41,15 @@ impl Load {
         })
     }
 
-    /// Returns the path of `name` in the framework's directory. Callers may store their own files there.
+    /// Returns the path of `name` in the framework's directory. Callers may store their own files
+    /// there.
     pub fn path(&self, name: &str) -> PathBuf {
         self.directory.join(name)
     }
 
-    /// Returns the path and the file name of three files: the framework's log, the framework's journal of launches and
-    /// status updates, and the witness file, in which each task records its start.
+    /// Returns the path and the file name of three files: the framework's log, the framework's
+    /// journal of launches and status updates, and the witness file, in which each task records its
+    /// start.
     pub fn files(&self) -> [(PathBuf, String); 3] {
         ["framework.log", "journal", "witness"].map(|name| (self.path(name), name.to_owned()))
     }
@@ -79,8 +82,8 @@ impl Load {
         Ok(true)
     }
 
-    /// Records that the test will kill the init of this task's container. Call this before the kill, or the task's
-    /// failure may count as a violation.
+    /// Records that the test will kill the init of this task's container. Call this before the
+    /// kill, or the task's failure may count as a violation.
     pub fn expect_init_kill(&mut self, task: &str) {
         self.evidence.init_killed.insert(task.to_owned());
     }
@@ -117,8 +120,8 @@ impl Load {
         self.verdict.finished()
     }
 
-    /// Tells the framework to stop launching tasks and to kill the long-running tasks. Does not wait:
-    /// [`is_settled`](Self::is_settled) returns true once all tasks have ended.
+    /// Tells the framework to stop launching tasks and to kill the long-running tasks. Does not
+    /// wait: [`is_settled`](Self::is_settled) returns true once all tasks have ended.
     pub fn stop(&self) -> Result<()> {
         File::create(self.path("stop")).context("cannot stop the load").map(drop)
     }
@@ -127,7 +130,8 @@ impl Load {
         self.verdict.settled()
     }
 
-    /// Checks the updates that the framework received against the witness file, in which each task records its start.
+    /// Checks the updates that the framework received against the witness file, in which each task
+    /// records its start.
     ///
     /// # Errors
     /// Fails if a guarantee was violated. If `is_final` is set, also fails if a task has not ended.

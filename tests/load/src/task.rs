@@ -62,8 +62,8 @@ impl Kind {
                 task.shell(format!("{record_start}; sleep {seconds}; exit {code}"))
             }
             Kind::Signals { signal } => {
-                // Give this kind of task a URI, so that the test also covers the fetcher. The URI names the framework's
-                // log, because that file always exists.
+                // Give this kind of task a URI, so that the test also covers the fetcher. The URI
+                // names the framework's log, because that file always exists.
                 let file = witness.with_file_name("framework.log");
                 task.uri(file.display().to_string())
                     .shell(format!("{record_start}; kill -{signal} $$"))
@@ -87,8 +87,8 @@ pub struct Group {
     pub numbers: Range<u64>,
 }
 
-/// Returns the group of task `number`. A quarter of the tasks have a group. Every second group joins the pod that two
-/// of the long-running tasks keep alive.
+/// Returns the group of task `number`. A quarter of the tasks have a group. Every second group
+/// joins the pod that two of the long-running tasks keep alive.
 pub fn group(number: u64) -> Option<Group> {
     let base = number - number % 20;
     match number % 20 {

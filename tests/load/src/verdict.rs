@@ -1,4 +1,5 @@
-//! Checks the updates that the framework received against the witness file, in which each task records its start.
+//! Checks the updates that the framework received against the witness file, in which each task
+//! records its start.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,26 +7,27 @@ use crate::framework::is_last_update;
 use crate::journal::{Entry, Update};
 use crate::task::{self, Kind};
 
-/// Observations about the tasks that the test makes independently of the framework. The status updates in the
-/// framework's journal are checked against these observations.
+/// Observations about the tasks that the test makes independently of the framework. The status
+/// updates in the framework's journal are checked against these observations.
 #[derive(Debug, Default)]
 pub struct Evidence {
     /// Number of times that each task started, according to the witness file.
     pub start_counts: BTreeMap<String, u32>,
-    /// Tasks that had recorded their start in the witness file before the test read the framework's journal. The
-    /// framework records each launch before the task starts, so the journal must contain all these tasks.
+    /// Tasks that had recorded their start in the witness file before the test read the framework's
+    /// journal. The framework records each launch before the task starts, so the journal must
+    /// contain all these tasks.
     started_before_journal_read: BTreeSet<String>,
     /// Ids of the tasks whose container's init process the test killed on purpose.
     pub init_killed: BTreeSet<String>,
 }
 
 impl Evidence {
-    /// Loads two copies of the witness file, to which each task appends its id when it starts. `before` was read before
-    /// the framework's journal was read, and `after` afterwards.
+    /// Loads two copies of the witness file, to which each task appends its id when it starts.
+    /// `before` was read before the framework's journal was read, and `after` afterwards.
     ///
-    /// The journal records a task's launch before the task starts, and the task's end after it has run. So the journal
-    /// must have a launch for every task in `before`. And every task that ran and ended according to the journal must
-    /// be in `after`.
+    /// The journal records a task's launch before the task starts, and the task's end after it has
+    /// run. So the journal must have a launch for every task in `before`. And every task that ran
+    /// and ended according to the journal must be in `after`.
     pub fn read_witness(&mut self, before: &str, after: &str) {
         self.started_before_journal_read = before.lines().map(str::to_owned).collect();
         self.start_counts.clear();
@@ -118,8 +120,8 @@ impl Verdict {
         tally
     }
 
-    /// Returns whether another task of the group may have caused the kill of task `id`. The updates of different tasks
-    /// arrive in any order, so that includes a task whose end is not known yet.
+    /// Returns whether another task of the group may have caused the kill of task `id`. The updates
+    /// of different tasks arrive in any order, so that includes a task whose end is not known yet.
     fn group_may_have_failed(&self, id: &str) -> bool {
         let numbers = task::number(id).and_then(task::group).map(|group| group.numbers);
         let others = numbers.into_iter().flatten().map(task::id).filter(|other| other != id);
@@ -132,8 +134,8 @@ impl Verdict {
         })
     }
 
-    /// Returns all violations, each with the task's history. If `is_final` is set, unfinished tasks count as
-    /// lost.
+    /// Returns all violations, each with the task's history. If `is_final` is set, unfinished tasks
+    /// count as lost.
     pub fn violations(&self, evidence: &Evidence, is_final: bool) -> Vec<String> {
         let mut violations = Vec::new();
         if self.frameworks.len() > 1 {
@@ -181,16 +183,16 @@ impl History {
         self.updates.iter().find(|update| is_last_update(update))
     }
 
-    /// Describes the first status update of this task that is out of order or contradicts an earlier update.
-    /// Returns `None` if there is no such update.
+    /// Describes the first status update of this task that is out of order or contradicts an
+    /// earlier update. Returns `None` if there is no such update.
     fn order_violation(&self) -> Option<String> {
         let mut last: Option<&Update> = None;
         let mut seen_uuids = BTreeSet::new();
         let mut reconciled: Option<&Update> = None;
         for update in &self.updates {
             let rank = rank(&update.state);
-            // Ignore a TASK_GONE or TASK_UNKNOWN from reconciliation if the task has already ended. It is no
-            // contradiction: the master forgets ended tasks, and then gives that answer.
+            // Ignore a TASK_GONE or TASK_UNKNOWN from reconciliation if the task has already ended.
+            // It is no contradiction: the master forgets ended tasks, and then gives that answer.
             let unknown = matches!(update.state.as_str(), "TASK_GONE" | "TASK_UNKNOWN");
             if unknown
                 && update.uuid.is_none()
@@ -198,9 +200,10 @@ impl History {
             {
                 continue;
             }
-            // `reconciled` is a reconciliation answer with a terminal state. A later update with a different state
-            // contradicts that answer. A non-terminal update from the agent is an exception, because the answer may
-            // have overtaken it. The exception does not apply if no more updates are expected after the answer.
+            // `reconciled` is a reconciliation answer with a terminal state. A later update with a
+            // different state contradicts that answer. A non-terminal update from the agent is an
+            // exception, because the answer may have overtaken it. The exception does not apply if
+            // no more updates are expected after the answer.
             if let Some(reconciled) = reconciled
                 && reconciled.state != update.state
                 && (is_last_update(reconciled)
@@ -258,9 +261,10 @@ impl History {
     ) -> Option<String> {
         let reason = final_update.reason.as_deref();
         let never_ran = match final_update.state.as_str() {
-            // If no update came from an agent (only those have a UUID), TASK_GONE means that the launch never reached
-            // the agent. The master reports such a lost launch as TASK_GONE, not TASK_DROPPED, in two cases: after a
-            // master failover, or if the framework was disconnected when the loss was first reported.
+            // If no update came from an agent (only those have a UUID), TASK_GONE means that the
+            // launch never reached the agent. The master reports such a lost launch as TASK_GONE,
+            // not TASK_DROPPED, in two cases: after a master failover, or if the framework was
+            // disconnected when the loss was first reported.
             "TASK_GONE" if self.updates.iter().all(|update| update.uuid.is_none()) => true,
             "TASK_UNKNOWN" if !self.accepted => true,
             "TASK_UNKNOWN" | "TASK_GONE" | "TASK_LOST" | "TASK_UNREACHABLE" => {
@@ -279,8 +283,8 @@ impl History {
         }
         let failed = final_update.state == "TASK_FAILED";
         let by_signal = |signal| failed && final_update.signal == Some(signal);
-        // True if the launch failed: the launcher or the container's init process died before the command was known to
-        // run.
+        // True if the launch failed: the launcher or the container's init process died before the
+        // command was known to run.
         let launch_failed = failed && reason == Some("REASON_CONTAINER_LAUNCH_FAILED");
         let ended_by_init_kill = init_killed
             && (by_signal(9) || launch_failed || reason == Some("REASON_EXECUTOR_TERMINATED"));
@@ -288,15 +292,16 @@ impl History {
             Kind::Exits { code: 0, .. } => final_update.state == "TASK_FINISHED",
             Kind::Exits { code, .. } => failed && final_update.exit_code == Some(code),
             Kind::Signals { signal } => by_signal(signal),
-            // Expect the memory limit as the reason. Also accept REASON_EXECUTOR_TERMINATED: the OOM killer may kill
-            // the container's init process while the agent is down, and then the real reason is not recorded.
+            // Expect the memory limit as the reason. Also accept REASON_EXECUTOR_TERMINATED: the
+            // OOM killer may kill the container's init process while the agent is down, and then
+            // the real reason is not recorded.
             Kind::ExceedsMemory => {
                 let oom_reasons =
                     ["REASON_CONTAINER_LIMITATION_MEMORY", "REASON_EXECUTOR_TERMINATED"];
                 failed && reason.is_some_and(|reason| oom_reasons.contains(&reason))
             }
-            // The task's program does not exist, so expect a launch failure. If the report of that failure got lost,
-            // only the exit code is known, which is 127 ("command not found").
+            // The task's program does not exist, so expect a launch failure. If the report of that
+            // failure got lost, only the exit code is known, which is 127 ("command not found").
             Kind::MissingProgram => {
                 launch_failed || (failed && final_update.exit_code == Some(127))
             }

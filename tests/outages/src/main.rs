@@ -1,5 +1,6 @@
-//! Injects outages into three masters and checks that nothing is lost. The masters are killed, paused, partitioned and
-//! given slow or full disks, while a framework launches tasks and clients write to the registry.
+//! Injects outages into three masters and checks that nothing is lost. The masters are killed,
+//! paused, partitioned and given slow or full disks, while a framework launches tasks and clients
+//! write to the registry.
 //!
 //! - `schedule`: generates the outages from a seed; `partition`: the network partitions.
 //! - `testbed`: runs the cluster and executes the outages.
@@ -7,7 +8,8 @@
 //! - `registers`: registry clients that record a history; `request`: their HTTP client.
 //! - `registries`: compares the masters' stores at the end.
 //!
-//! Hosts are network namespaces (`mezzo_tests_harness::Network`). The load and its checks come from `mezzo-tests-load`.
+//! Hosts are network namespaces (`mezzo_tests_harness::Network`). The load and its checks come from
+//! `mezzo-tests-load`.
 
 mod masters;
 mod partition;

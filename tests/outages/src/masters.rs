@@ -20,7 +20,8 @@ pub const MASTERS: usize = 3;
 const PORT: u16 = 5050;
 /// Disk size in MiB: several times what the log and the registry need in this test.
 const DISK_MIB: u64 = 128;
-/// Timeout for a request to a master, sent from that master's own host. A master that takes longer counts as busy.
+/// Timeout for a request to a master, sent from that master's own host. A master that takes longer
+/// counts as busy.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The master processes. On drop, they are killed and their disks removed.
@@ -32,8 +33,8 @@ pub struct Masters {
 
 struct Member {
     process: Option<Child>,
-    /// Limits the speed of the master's disk. Drop it before waiting for the process to exit, because a throttled write
-    /// can delay the exit.
+    /// Limits the speed of the master's disk. Drop it before waiting for the process to exit,
+    /// because a throttled write can delay the exit.
     throttle: Option<Throttle>,
     disk: Disk,
 }

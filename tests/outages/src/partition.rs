@@ -15,16 +15,19 @@ pub enum Partition {
     /// Separates the leader from agents and clients. The masters still reach each other.
     LeaderFromClients,
     FollowerFromAll,
-    /// Separates the leader from one follower. The third master still reaches the leader and that follower.
+    /// Separates the leader from one follower. The third master still reaches the leader and that
+    /// follower.
     LeaderFromFollower,
     /// Separates all masters from each other, so there is no majority.
     MastersApart,
-    /// Isolates the leader repeatedly, for periods both shorter and longer than the election timeout.
+    /// Isolates the leader repeatedly, for periods both shorter and longer than the election
+    /// timeout.
     LeaderFlapping,
 }
 
 impl Partition {
-    /// Returns the `(from, to)` directions to cut. `hosts` is the number of hosts; the masters come first.
+    /// Returns the `(from, to)` directions to cut. `hosts` is the number of hosts; the masters come
+    /// first.
     pub fn directions(self, leader: usize, follower: usize, hosts: usize) -> Vec<(usize, usize)> {
         let is_cut = |from: usize, to: usize| {
             let involves = |host: usize| from == host || to == host;

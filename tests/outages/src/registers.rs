@@ -1,5 +1,5 @@
-//! Clients ([`Registers`]) that continuously read and write role weights through any master, and record a history. The
-//! linearizability check treats each role's weight as one register.
+//! Clients ([`Registers`]) that continuously read and write role weights through any master, and
+//! record a history. The linearizability check treats each role's weight as one register.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -15,17 +15,18 @@ use serde_json::{Value, json};
 
 use crate::request::{RequestError, Response, request};
 
-/// Number of registers, which are the role weights that the clients read and write. The number is small, so that
-/// clients often access the same register concurrently.
+/// Number of registers, which are the role weights that the clients read and write. The number is
+/// small, so that clients often access the same register concurrently.
 const REGISTERS: u64 = 5;
 const CLIENTS: u64 = 4;
 /// The default weight of a role.
 const INITIAL: u64 = 1;
 
-/// Request timeout. A master without a known leader waits one second for an election and then returns an error. The
-/// timeout is slightly longer, so that the client receives that error.
+/// Request timeout. A master without a known leader waits one second for an election and then
+/// returns an error. The timeout is slightly longer, so that the client receives that error.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(1200);
-/// Pause between the calls of a client. It keeps enough calls in flight without overloading the machine.
+/// Pause between the calls of a client. It keeps enough calls in flight without overloading the
+/// machine.
 const PAUSE: Duration = Duration::from_millis(15);
 /// Maximum number of redirects, in case masters name each other as leader.
 const MAX_HOPS: usize = 4;
@@ -48,7 +49,8 @@ pub struct Registers {
     clients: Vec<JoinHandle<Result<Vec<RecordedOperation>>>>,
 }
 
-/// A recorded read or write, with the number of the register (the weight of one role) that it accessed.
+/// A recorded read or write, with the number of the register (the weight of one role) that it
+/// accessed.
 type RecordedOperation = (u64, Operation<u64>);
 
 /// Operation counts of all clients.
@@ -80,7 +82,8 @@ impl Registers {
         Registers { shared, clients }
     }
 
-    /// Returns the nanoseconds since the clients started. Pass the value to [`served_since`](Self::served_since).
+    /// Returns the nanoseconds since the clients started. Pass the value to
+    /// [`served_since`](Self::served_since).
     pub fn now(&self) -> u64 {
         self.shared.now()
     }
@@ -129,7 +132,8 @@ impl Drop for Registers {
     fn drop(&mut self) {
         self.shared.stopping.store(true, Ordering::Relaxed);
         for client in self.clients.drain(..) {
-            // Ignore the client's result (its recorded operations or its error), because nothing checks it any more.
+            // Ignore the client's result (its recorded operations or its error), because nothing
+            // checks it any more.
             let _ = client.join();
         }
     }
@@ -156,8 +160,9 @@ enum Outcome {
 struct Client {
     shared: Arc<Shared>,
     random: Random,
-    /// The client's id in the history that is checked for linearizability. Each id stands for one sequential client.
-    /// A write with an unknown outcome stays pending forever, so the client takes a new id after such a write.
+    /// The client's id in the history that is checked for linearizability. Each id stands for one
+    /// sequential client. A write with an unknown outcome stays pending forever, so the client
+    /// takes a new id after such a write.
     id: u64,
     /// Index of the master that the client calls.
     master_index: usize,
@@ -244,8 +249,8 @@ impl Client {
                 Response { code: 307, leader: Some(leader), .. } => master = leader,
                 Response { code: 503, body, .. } => {
                     self.switch_master();
-                    // Only "No leader elected" guarantees that the write had no effect. Any other 503 may come from a
-                    // leader that replicated the write before it stepped down.
+                    // Only "No leader elected" guarantees that the write had no effect. Any other
+                    // 503 may come from a leader that replicated the write before it stepped down.
                     let had_no_effect = body == "No leader elected\n";
                     return Ok(if had_no_effect { Outcome::NoEffect } else { Outcome::Unknown });
                 }

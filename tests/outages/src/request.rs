@@ -1,4 +1,5 @@
-//! A minimal HTTP client with a timeout, which reports whether a failed request may have taken effect.
+//! A minimal HTTP client with a timeout, which reports whether a failed request may have taken
+//! effect.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};

@@ -11,21 +11,24 @@ pub enum Outage {
     LeaderKilled,
     /// The leader and one follower are killed with SIGKILL.
     MajorityKilled,
-    /// The leader is paused with SIGSTOP and later resumed with SIGCONT. It does not know that it was paused.
+    /// The leader is paused with SIGSTOP and later resumed with SIGCONT. It does not know that it
+    /// was paused.
     LeaderStopped,
     FollowerStopped,
     Partition(Partition),
-    /// The leader's disk allows one write per second. It stays leader, and every log entry waits for this disk.
+    /// The leader's disk allows one write per second. It stays leader, and every log entry waits
+    /// for this disk.
     LeaderSlow,
     /// The leader's disk completes no writes.
     LeaderStuck,
-    /// The leader's disk is full. It rejects new writes, and hands over after 2 s unless it has done so in the last
-    /// minute.
+    /// The leader's disk is full. It rejects new writes, and hands over after 2 s unless it has
+    /// done so in the last minute.
     LeaderFull,
     FollowerFull,
 }
 
-/// The outages of one round, with their counts. Kills and pauses are the most frequent, as in production.
+/// The outages of one round, with their counts. Kills and pauses are the most frequent, as in
+/// production.
 const ROUND: [(Outage, usize); 17] = [
     (Outage::LeaderKilled, 20),
     (Outage::MajorityKilled, 1),
@@ -47,8 +50,8 @@ const ROUND: [(Outage, usize); 17] = [
 ];
 
 impl Outage {
-    /// Returns true if the cluster must serve all requests at normal speed during the outage. The cluster can do so if
-    /// a healthy leader and one follower reach each other and the clients.
+    /// Returns true if the cluster must serve all requests at normal speed during the outage. The
+    /// cluster can do so if a healthy leader and one follower reach each other and the clients.
     pub fn is_tolerated(self) -> bool {
         !matches!(
             self,
@@ -70,10 +73,11 @@ pub struct Step {
     pub outage: Outage,
     /// Delay after the cluster has recovered from the previous outage.
     pub after_ms: u64,
-    /// Minimum duration of the outage. An outage that the cluster should tolerate also continues until a client's write
-    /// has succeeded during the outage.
+    /// Minimum duration of the outage. An outage that the cluster should tolerate also continues
+    /// until a client's write has succeeded during the outage.
     pub min_duration_ms: u64,
-    /// Selects the follower that the outage affects. Its index is `(leader + follower_offset) % MASTERS`.
+    /// Selects the follower that the outage affects. Its index is
+    /// `(leader + follower_offset) % MASTERS`.
     pub follower_offset: usize,
 }
 
@@ -113,8 +117,8 @@ impl Iterator for Schedule {
             self.random.shuffle(&mut self.remaining);
         }
         let outage = self.remaining.pop()?;
-        // Choose the length at random, so that some outages end before the masters detect the failure and some end
-        // later.
+        // Choose the length at random, so that some outages end before the masters detect the
+        // failure and some end later.
         let min_duration_ms = match outage {
             Outage::LeaderKilled => self.random.between(0, 200),
             Outage::LeaderFull => self.random.between(200, 5000),

@@ -19,7 +19,8 @@ use crate::registries::Registry;
 use crate::schedule::{Outage, Step};
 
 const AGENTS: usize = 2;
-/// Index of the host that runs the framework and the registry clients. It comes after the hosts of masters and agents.
+/// Index of the host that runs the framework and the registry clients. It comes after the hosts of
+/// masters and agents.
 const CLIENT_HOST: usize = MASTERS + AGENTS;
 const HOSTS: usize = CLIENT_HOST + 1;
 
@@ -35,7 +36,8 @@ const COMPARISONS: usize = 5;
 /// Measured recovery times, by kind of outage.
 pub type Durations = BTreeMap<Outage, Vec<Duration>>;
 
-/// The state of the outage test: the masters, the agents, the workload, and the measured recovery times.
+/// The state of the outage test: the masters, the agents, the workload, and the measured recovery
+/// times.
 pub struct Testbed {
     // Drop order matters: each field is declared before the fields that it depends on.
     registers: Registers,
@@ -56,7 +58,8 @@ impl mezzo_tests_load::Testbed for Testbed {
     fn open(seed: u64) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("mezzo-outages-").tempdir();
         let directory = directory.context("cannot create a temporary directory")?;
-        // Let all users enter the directory, because each task records its start in a file below it (the witness file).
+        // Let all users enter the directory, because each task records its start in a file below it
+        // (the witness file).
         std::fs::set_permissions(directory.path(), PermissionsExt::from_mode(0o755))?;
         let network = Arc::new(Network::new(HOSTS)?);
         let masters = Masters::start(Arc::clone(&network), directory.path())?;
@@ -105,11 +108,13 @@ impl mezzo_tests_load::Testbed for Testbed {
 }
 
 impl Testbed {
-    /// Starts and ends one outage. Checks that the cluster serves requests afterwards. If the cluster should tolerate
-    /// this kind of outage, also checks that it serves requests during the outage.
+    /// Starts and ends one outage. Checks that the cluster serves requests afterwards. If the
+    /// cluster should tolerate this kind of outage, also checks that it serves requests during the
+    /// outage.
     pub fn run_step(&mut self, step: &Step) -> Result<()> {
         let Step { outage, after_ms, min_duration_ms, follower_offset } = *step;
-        // The two sleeps in this function are deliberate: they set the outage's random start time and its length.
+        // The two sleeps in this function are deliberate: they set the outage's random start time
+        // and its length.
         std::thread::sleep(Duration::from_millis(after_ms));
         let leader = self.wait_for_leader()?;
         let follower = (leader + follower_offset) % MASTERS;
@@ -175,7 +180,8 @@ impl Testbed {
         }
     }
 
-    /// Waits until all masters follow one leader and returns its index. Checks that the term never decreases.
+    /// Waits until all masters follow one leader and returns its index. Checks that the term never
+    /// decreases.
     fn wait_for_leader(&mut self) -> Result<usize> {
         let mut elected = None;
         self.wait("all masters to follow one leader", |testbed| {
@@ -240,7 +246,8 @@ impl Testbed {
         Ok(false)
     }
 
-    /// Stops load and clients. Checks that all tasks are accounted for and all masters have the same registry.
+    /// Stops load and clients. Checks that all tasks are accounted for and all masters have the
+    /// same registry.
     pub fn close(&mut self) -> Result<(Tally, OperationCounts)> {
         self.load.stop()?;
         self.wait("all tasks to end", |testbed| testbed.load.is_settled())?;
@@ -258,8 +265,9 @@ impl Testbed {
         Ok((self.load.tally(), counts))
     }
 
-    /// Stops the masters and checks that their stores hold the same registry. If the registries differ, restarts the
-    /// masters and tries again, because a follower may just not have learned of the last commit yet.
+    /// Stops the masters and checks that their stores hold the same registry. If the registries
+    /// differ, restarts the masters and tries again, because a follower may just not have learned
+    /// of the last commit yet.
     fn check_same_registries(&mut self) -> Result<()> {
         let mut difference = None;
         for _ in 0..COMPARISONS {
@@ -277,7 +285,8 @@ impl Testbed {
     }
 }
 
-/// Checks that no term had two leaders. `terms` lists the terms that each master led, in the order of its log.
+/// Checks that no term had two leaders. `terms` lists the terms that each master led, in the order
+/// of its log.
 fn check_one_leader_per_term(terms: &[Vec<u64>]) -> Result<()> {
     let mut leaders = BTreeMap::new();
     for (number, terms) in terms.iter().enumerate() {

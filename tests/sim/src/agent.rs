@@ -1,5 +1,5 @@
-//! A simulated agent process: the real state machine (`agent/core`), driven by a model of the agent's event loop
-//! (`agent/src/event_loop.rs`).
+//! A simulated agent process: the real state machine (`agent/core`), driven by a model of the
+//! agent's event loop (`agent/src/event_loop.rs`).
 
 use std::collections::BTreeMap;
 
@@ -24,15 +24,16 @@ use crate::rng::Rng;
 use crate::store::Store;
 use crate::world::{EPOCH_NS, MS, SimEvent, World};
 
-/// Interval at which the simulated store flushes unsynced records to disk. It models the periodic flush of the real
-/// store in `crates/store`.
+/// Interval at which the simulated store flushes unsynced records to disk. It models the periodic
+/// flush of the real store in `crates/store`.
 const FLUSH_NS: u64 = 200 * MS;
 
 /// An action to run once the records that it depends on are durable.
 #[derive(Debug)]
 enum Action {
     Effect(Box<Effect>),
-    /// Removes the file that holds a container's exit status, after the container's record was deleted from the store.
+    /// Removes the file that holds a container's exit status, after the container's record was
+    /// deleted from the store.
     RemoveExitFile(ContainerId),
 }
 
@@ -64,7 +65,8 @@ pub(crate) struct AgentProcess {
     pub(crate) core: Core,
     outbox: Outbox<Action>,
     position: Position,
-    /// The changes that wait for the previous write, and whether they need a sync. A crash loses them.
+    /// The changes that wait for the previous write, and whether they need a sync. A crash loses
+    /// them.
     unwritten: Option<(Vec<Change>, bool)>,
     link: Option<ConnId>,
     started_ns: u64,
@@ -72,7 +74,8 @@ pub(crate) struct AgentProcess {
 }
 
 impl Agent {
-    /// Adds one CPU and one new attribute to the agent's configuration. Both take effect at the agent's next start.
+    /// Adds one CPU and one new attribute to the agent's configuration. Both take effect at the
+    /// agent's next start.
     pub(crate) fn grow(&mut self) {
         let cpus = self.info.resources.iter_mut().find(|resource| resource.name == "cpus");
         let Some(scalar) = cpus.and_then(|resource| resource.scalar.as_mut()) else { return };
@@ -156,7 +159,8 @@ impl World {
             .filter(|(_, container)| container.command == Command::Requested)
             .map(|(id, _)| id.clone())
             .collect();
-        // The launcher outlives the agent, so each launch that the agent had already requested may or may not complete.
+        // The launcher outlives the agent, so each launch that the agent had already requested may
+        // or may not complete.
         for id in requested {
             if agent.rng.chance(50)
                 && let Some(container) = agent.host.containers.get_mut(&id)
@@ -169,7 +173,8 @@ impl World {
     /// Simulates power loss: all processes end, and unflushed writes may be lost.
     pub(crate) fn lose_power(&mut self, number: usize) {
         self.note(format_args!("host {number} loses power"));
-        // A machine that loses power does not close its connections, so the master has to detect the failure itself.
+        // A machine that loses power does not close its connections, so the master has to detect
+        // the failure itself.
         for conn in self.network.conns_of_client(Client::Agent(number)) {
             self.break_silently(conn);
         }
@@ -202,7 +207,8 @@ impl World {
         if process.link.is_some() {
             return;
         }
-        // Sometimes connect to a deposed leader, because a real agent may be given an outdated address.
+        // Sometimes connect to a deposed leader, because a real agent may be given an outdated
+        // address.
         let deposed = self.masters.keys().find(|master| Some(**master) != self.leader).copied();
         let master = match deposed {
             Some(deposed) if agent.rng.chance(30) => Some(deposed),
@@ -265,7 +271,8 @@ impl World {
         self.settle_agent(number, process);
     }
 
-    /// Handles the completion of a disk sync, which makes the agent's store writes up to `batch` durable.
+    /// Handles the completion of a disk sync, which makes the agent's store writes up to `batch`
+    /// durable.
     pub(crate) fn agent_synced(
         &mut self,
         number: usize,
@@ -287,8 +294,8 @@ impl World {
         }
     }
 
-    /// Persists and executes the pending effects of the agent's state machine, as `EventLoop::settle` does in the real
-    /// agent.
+    /// Persists and executes the pending effects of the agent's state machine, as
+    /// `EventLoop::settle` does in the real agent.
     fn settle_agent(&mut self, number: usize, mut process: Box<AgentProcess>) {
         while let Some(effect) = process.core.poll_effect() {
             match effect {
@@ -425,7 +432,8 @@ impl World {
             Effect::View(_) | Effect::Throttle(_) => {}
             // Ignore the effect, because simulated tasks define no health checks or other checks.
             Effect::Check { .. } => {}
-            // Ignore the effects that concern custom executors, which simulated frameworks do not launch.
+            // Ignore the effects that concern custom executors, which simulated frameworks do not
+            // launch.
             Effect::Update { .. }
             | Effect::ExecutorAnswer { .. }
             | Effect::ExecutorEvent { .. }

@@ -1,5 +1,5 @@
-//! Tier 3: the real app scheduler against the real master, allocator and agents, with quotas, preemption, volumes and
-//! maintenance.
+//! Tier 3: the real app scheduler against the real master, allocator and agents, with quotas,
+//! preemption, volumes and maintenance.
 //!
 //! | Module | Content |
 //! |---|---|
@@ -9,8 +9,9 @@
 //! | `fairness` | The checks of `guarantee-honoured` and `eviction-used` |
 //! | `false_alarms` | The check of `suspicion-harmless` |
 //!
-//! A run injects the faults of tier 1 while users work. It then makes a few more changes, one at a time and without
-//! faults, and checks the outcome of each change. Every fifth seed runs the scenario of `false_alarms` instead.
+//! A run injects the faults of tier 1 while users work. It then makes a few more changes, one at a
+//! time and without faults, and checks the outcome of each change. Every fifth seed runs the
+//! scenario of `false_alarms` instead.
 
 mod capacity;
 mod fairness;
@@ -32,7 +33,8 @@ use crate::rng::Rng;
 use crate::run::{Outcome, Tier, panic_text};
 use crate::world::{MS, SimEvent, World};
 
-/// The default number of faults of tier 1 would leave the scheduler too little time to fill the cluster.
+/// The default number of faults of tier 1 would leave the scheduler too little time to fill the
+/// cluster.
 const STEPS_PER_FAULT: u64 = 3;
 /// Number of changes after the faults.
 const CALM_CHANGES: usize = 12;
@@ -40,7 +42,8 @@ const CALM_CHANGES: usize = 12;
 const RECOVERY_TIMEOUT_NS: u64 = 3_600_000 * MS;
 /// Time for the effects of one change in a healthy cluster.
 const CHANGE_TIMEOUT_NS: u64 = 300_000 * MS;
-/// Time for which the checks must hold. It exceeds the waits for a rescinded offer and for a preemption.
+/// Time for which the checks must hold. It exceeds the waits for a rescinded offer and for a
+/// preemption.
 const QUIET_NS: u64 = 12_000 * MS;
 /// The same time after the faults. It exceeds the time in which peers notice a broken connection.
 const RECOVERY_QUIET_NS: u64 = 120_000 * MS;
@@ -79,7 +82,8 @@ fn new_world(rng: &mut Rng, faults: u64, keep_trace: bool) -> World {
         let resources = format!("cpus:{};mem:16384;disk:10000", rng.between(2, 4));
         agents.push(initial_state::agent_with(rng, number, &resources));
     }
-    // In half of the runs, a framework collects offers and never answers, like a client after Ctrl-Z.
+    // In half of the runs, a framework collects offers and never answers, like a client after
+    // Ctrl-Z.
     let mut stopped = Framework::new(rng.fork(200), Profile::Slow, true, "*", 600.0);
     stopped.is_stopped = true;
     stopped.gone = rng.chance(50);
@@ -132,7 +136,8 @@ fn simulate(world: &mut World, rng: &mut Rng) {
     }
 }
 
-/// Runs until the checks have held for `quiet_ns`. Records a failure if a check still fails after `timeout_ns`.
+/// Runs until the checks have held for `quiet_ns`. Records a failure if a check still fails after
+/// `timeout_ns`.
 fn settle(
     world: &mut World,
     mut evictions: Option<&mut Evictions>,

@@ -34,7 +34,8 @@ impl World {
             agent.lending.mode = if rng.chance(25) { Lend::Unused } else { Lend::Unallocated };
             agent.lending.eviction_grace = Duration::from_secs(rng.below(4));
         }
-        // The simulated clusters are rarely full, so only a demand for most of the largest agent leads to preemptions.
+        // The simulated clusters are rarely full, so only a demand for most of the largest agent
+        // leads to preemptions.
         let totals =
             self.agents.iter().flat_map(|agent| Resources::from_proto(&agent.info.resources));
         let largest = totals.map(|total| total.cpus()).max().unwrap_or_default();
@@ -78,7 +79,8 @@ impl World {
         }
     }
 
-    /// Sends DEMAND if the framework has a demand. At the end of a run, the call withdraws the demand.
+    /// Sends DEMAND if the framework has a demand. At the end of a run, the call withdraws the
+    /// demand.
     pub(crate) fn state_demand(&mut self, number: usize) {
         let Framework { strategy: Strategy::Demand(cpus), role, .. } = self.frameworks[number]
         else {
@@ -132,7 +134,8 @@ impl Framework {
         [(self.role.to_owned(), filters)].into()
     }
 
-    /// Returns whether the resources are enough for an offer. The master's default minimum is 0.01 CPUs or 32 MB.
+    /// Returns whether the resources are enough for an offer. The master's default minimum is 0.01
+    /// CPUs or 32 MB.
     pub(crate) fn would_be_offered(&self, resources: &Resources) -> bool {
         let usable = resources
             .eligible_for(self.role)

@@ -20,22 +20,23 @@ pub(crate) fn key_of(spec: &ContainerSpec) -> TaskKey {
     (spec.framework_id.to_string(), id.to_owned())
 }
 
-/// An event that the invariant checkers observe. The `agent`, `framework` and `master` fields are indices that the
-/// simulation assigns. Each start of a master gets a new index.
+/// An event that the invariant checkers observe. The `agent`, `framework` and `master` fields are
+/// indices that the simulation assigns. Each start of a master gets a new index.
 #[derive(Debug)]
 pub enum Fact<'a> {
     /// An event is about to be handled. `queued_events` more events are in the queue.
     Step { now_ns: u64, queued_events: usize },
     /// A master became leader and recovered from the log.
     BecameLeader { master: usize, term: u64, registry: &'a Registry },
-    /// A master updated its view, which is the copy of its state from which it answers read-only API requests.
+    /// A master updated its view, which is the copy of its state from which it answers read-only
+    /// API requests.
     View { master: usize, change: &'a ViewChange },
     /// A command is durable and has been applied to `registry`.
     Committed { command: &'a Command, registry: &'a Registry },
     /// A master sends a message to an agent. `registry` is the durable state at that time.
     SentToAgent { agent: usize, term: u64, message: &'a ToAgent, registry: &'a Registry },
-    /// A master sends an event to a framework. `deposed` is true if the master has lost leadership but has not noticed
-    /// yet.
+    /// A master sends an event to a framework. `deposed` is true if the master has lost leadership
+    /// but has not noticed yet.
     SentToFramework { framework: usize, deposed: bool, event: &'a Event, registry: &'a Registry },
     /// Number of messages that a master holds back until the log commits.
     OutboxSize { count: usize },
@@ -86,10 +87,11 @@ pub enum Fact<'a> {
     },
     /// A framework makes a call.
     FrameworkCalls { framework: usize, id: Option<&'a FrameworkId>, call: &'a Call },
-    /// A volume's directory and data are removed. `flushed` holds the records that survive power loss.
+    /// A volume's directory and data are removed. `flushed` holds the records that survive power
+    /// loss.
     RemovesVolume { agent: usize, volume: &'a Resource, flushed: &'a Records },
-    /// A task writes to a volume. `write_count` is the volume's count of writes, including this write, or `None`
-    /// if the volume's directory does not exist.
+    /// A task writes to a volume. `write_count` is the volume's count of writes, including this
+    /// write, or `None` if the volume's directory does not exist.
     WritesVolume { agent: usize, volume: &'a Resource, write_count: Option<u64> },
     /// An operator asks to kill a task.
     OperatorKills { key: TaskKey },

@@ -1,5 +1,5 @@
-//! Fault injection. Each seed chooses its own mix, so some runs have many faults of a few kinds and other runs have a
-//! few of every kind.
+//! Fault injection. Each seed chooses its own mix, so some runs have many faults of a few kinds and
+//! other runs have a few of every kind.
 
 use mezzo_agent_container::CommandExit;
 use mezzo_agent_core::Input;
@@ -42,7 +42,8 @@ enum Kind {
     OperatorMarksGone,
 }
 
-/// Relative frequency of each kind of fault. Each run enables only a subset of the kinds, chosen from its seed.
+/// Relative frequency of each kind of fault. Each run enables only a subset of the kinds, chosen
+/// from its seed.
 const WEIGHTS: [(Kind, u64); 21] = [
     (Kind::MasterDies, 6),
     (Kind::MasterDeposed, 4),
@@ -67,8 +68,8 @@ const WEIGHTS: [(Kind, u64); 21] = [
     (Kind::OperatorMarksGone, 1),
 ];
 
-/// Time for which frameworks keep declining offers after the faults end. This creates decline filters, so the run also
-/// checks that those filters expire.
+/// Time for which frameworks keep declining offers after the faults end. This creates decline
+/// filters, so the run also checks that those filters expire.
 const DECLINE_PERIOD_NS: u64 = 20_000 * MS;
 
 /// The fault generator of one run.
@@ -120,8 +121,8 @@ impl World {
                 }
             }
             Kind::MasterDeposed => {
-                // Depose the leader only if no earlier deposed leader is still running. One at a time gives enough
-                // coverage.
+                // Depose the leader only if no earlier deposed leader is still running. One at a
+                // time gives enough coverage.
                 if let Some(master) = self.leader.filter(|_| self.masters.len() == 1) {
                     self.start_master();
                     self.queue.push(self.now_ns + short_ns, SimEvent::Deposed { master });
@@ -250,8 +251,8 @@ impl World {
         self.note(format_args!("fault injection has ended"));
         self.settling = true;
         self.declines_until = self.now_ns + DECLINE_PERIOD_NS;
-        // In some runs, tear down a framework after the faults have ended. This checks that connected agents learn of
-        // the teardown.
+        // In some runs, tear down a framework after the faults have ended. This checks that
+        // connected agents learn of the teardown.
         if self.faults.rng.chance(30) {
             let framework = self.faults.rng.below(self.frameworks.len() as u64) as usize;
             let at = self.now_ns + DECLINE_PERIOD_NS / 2;

@@ -1,6 +1,7 @@
-//! Simulated frameworks: their state and their handling of events. All frameworks except `Profile::Lying`, which sends
-//! invalid calls, follow Mesos' rules: they acknowledge every update and never reuse a task id. They reconcile after
-//! each subscription, periodically, and implicitly at the end of the run.
+//! Simulated frameworks: their state and their handling of events. All frameworks except
+//! `Profile::Lying`, which sends invalid calls, follow Mesos' rules: they acknowledge every update
+//! and never reuse a task id. They reconcile after each subscription, periodically, and implicitly
+//! at the end of the run.
 
 mod actions;
 mod direct;
@@ -40,8 +41,8 @@ pub(crate) enum Profile {
 #[derive(Clone, Debug)]
 pub(crate) enum FrameworkAction {
     Subscribe,
-    /// Takes the framework's next periodic random action. Ignored if a newer `Tick` action, with a higher
-    /// `round`, has been scheduled since.
+    /// Takes the framework's next periodic random action. Ignored if a newer `Tick` action, with a
+    /// higher `round`, has been scheduled since.
     Tick {
         round: u64,
     },
@@ -66,8 +67,9 @@ pub(crate) struct KnownTask {
     pub(crate) state: TaskState,
     /// True if the framework expects no further status updates for this task.
     pub(crate) has_ended: bool,
-    /// True if the task has had a status update, or was launched on an earlier subscription. Only such tasks are
-    /// reconciled, because the launch of any other task may still be on its way to the master.
+    /// True if the task has had a status update, or was launched on an earlier subscription. Only
+    /// such tasks are reconciled, because the launch of any other task may still be on its way to
+    /// the master.
     pub(crate) confirmed: bool,
     pub(crate) endless: bool,
     pub(crate) killed: bool,
@@ -83,12 +85,13 @@ pub(crate) struct Framework {
     pub(crate) id: Option<FrameworkId>,
     pub(crate) stream: Option<ConnId>,
     pub(crate) subscribed: bool,
-    /// Counts the crashes of the framework's process. Actions scheduled by an earlier process are dropped.
+    /// Counts the crashes of the framework's process. Actions scheduled by an earlier process are
+    /// dropped.
     pub(crate) incarnation: u64,
     /// The framework will not subscribe again.
     pub(crate) gone: bool,
-    /// True if an operator is scheduled to tear down this framework at the end of the run. The framework then does not
-    /// kill its own tasks, so that the teardown has to kill them.
+    /// True if an operator is scheduled to tear down this framework at the end of the run. The
+    /// framework then does not kill its own tasks, so that the teardown has to kill them.
     pub(crate) teardown_scheduled: bool,
     /// True if the framework keeps its offers, and makes no calls of its own.
     pub(crate) is_stopped: bool,
@@ -109,9 +112,11 @@ pub(crate) struct Framework {
     ordered: bool,
     last_call_arrival_ns: u64,
     latency_ns: u64,
-    /// UUIDs of received status updates. A framework with `Profile::Lying` reuses them in invalid acknowledgements.
+    /// UUIDs of received status updates. A framework with `Profile::Lying` reuses them in invalid
+    /// acknowledgements.
     received_uuids: Vec<bytes::Bytes>,
-    /// Sequence number of the most recently scheduled `FrameworkAction::Tick`. Older actions are ignored.
+    /// Sequence number of the most recently scheduled `FrameworkAction::Tick`. Older actions are
+    /// ignored.
     round: u64,
 }
 
@@ -325,8 +330,8 @@ impl World {
         framework.subscribed = true;
         for task in framework.tasks.values_mut() {
             task.confirmed = true;
-            // Let the framework send KILL for this task again. The master may have rejected a KILL that was sent before
-            // the framework resubscribed.
+            // Let the framework send KILL for this task again. The master may have rejected a KILL
+            // that was sent before the framework resubscribed.
             task.killed = false;
         }
         self.reconcile(number);
@@ -341,8 +346,8 @@ impl World {
         let id = status.task_id.value.clone();
         framework.confirm_committed(&id);
         if let Some(task) = framework.tasks.get_mut(&id) {
-            // Ignore a rejected launch if the task is already known to exist. The rejection is for a second launch with
-            // the same task id, and does not affect the original task.
+            // Ignore a rejected launch if the task is already known to exist. The rejection is for
+            // a second launch with the same task id, and does not affect the original task.
             let refused = state == TaskState::TaskError || status.reason() == Reason::InvalidOffers;
             if refused && task.confirmed {
                 return;
@@ -352,8 +357,8 @@ impl World {
             if let Some(agent) = &status.agent_id {
                 task.agent.clone_from(&agent.value);
             }
-            // Recompute `has_ended` for every update: a framework that is not partition-aware may get a non-terminal
-            // update after TASK_LOST.
+            // Recompute `has_ended` for every update: a framework that is not partition-aware may
+            // get a non-terminal update after TASK_LOST.
             task.has_ended = is_terminal(state) || state == TaskState::TaskUnknown;
         }
         let Some(uuid) = status.uuid else { return };
@@ -410,8 +415,8 @@ impl World {
         let framework = &mut self.frameworks[number];
         framework.unsubscribe();
         framework.reset();
-        // While faults are being injected, a removed framework usually subscribes again as a new framework. After the
-        // faults have ended, it never does.
+        // While faults are being injected, a removed framework usually subscribes again as a new
+        // framework. After the faults have ended, it never does.
         framework.gone = self.settling || framework.rng.chance(30);
         self.act_later(number, 500 * MS, FrameworkAction::Subscribe);
     }

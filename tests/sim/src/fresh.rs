@@ -8,8 +8,8 @@ const SEEDS_MAX: u64 = 500;
 /// Yields seeds derived from the clock until `time` has passed. Prints the first seed.
 pub fn fresh_seeds(time: Duration) -> impl Iterator<Item = u64> {
     let nanos = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
-    // Choose a first seed that is short enough to retype. The offset keeps it above the fixed seeds, which tests count
-    // up from 0.
+    // Choose a first seed that is short enough to retype. The offset keeps it above the fixed
+    // seeds, which tests count up from 0.
     let first = 1_000_000 + (nanos / 1_000_000 % 1_000_000_000) as u64;
     println!("fresh seeds start at {first}");
     let start = Instant::now();

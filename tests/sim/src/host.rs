@@ -1,4 +1,5 @@
-//! A simulated host. Its containers keep running while the agent is down, and their exit status is recorded.
+//! A simulated host. Its containers keep running while the agent is down, and their exit status is
+//! recorded.
 
 use std::collections::BTreeMap;
 
@@ -7,8 +8,8 @@ use mezzo_agent_core::CpuSample;
 use mezzo_proto::v1;
 use mezzo_types::{ContainerId, Resources};
 
-/// The behaviour of a simulated task's command. The framework encodes it in the task's `command.value`, and the
-/// simulated host parses it from there.
+/// The behaviour of a simulated task's command. The framework encodes it in the task's
+/// `command.value`, and the simulated host parses it from there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Behaviour {
     /// Run time. If unset, the command runs until it is killed.
@@ -29,8 +30,8 @@ impl Behaviour {
         v1::CommandInfo { value: Some(value), ..v1::CommandInfo::default() }
     }
 
-    /// Parses the behaviour from the task's command string. If the string cannot be parsed, the simulated command exits
-    /// at once with code 0.
+    /// Parses the behaviour from the task's command string. If the string cannot be parsed, the
+    /// simulated command exits at once with code 0.
     pub fn from_task(task: &v1::TaskInfo) -> Self {
         let value = task.command.as_ref().map(|command| command.value()).unwrap_or_default();
         let mut words = value.split(' ');
@@ -66,7 +67,8 @@ pub(crate) struct Container {
     /// SIGTERM arrived before the command had started.
     pub(crate) got_early_sigterm: bool,
     pub(crate) exceeded_memory_limit: bool,
-    /// True if the container's processes and cgroups are gone. The file with its exit status remains.
+    /// True if the container's processes and cgroups are gone. The file with its exit status
+    /// remains.
     pub(crate) destroyed: bool,
 }
 
@@ -117,7 +119,8 @@ impl Host {
         u64::try_from(pid).unwrap_or(0) * 10
     }
 
-    /// Returns the containers as a recovering agent finds them. Launches still in progress are cancelled.
+    /// Returns the containers as a recovering agent finds them. Launches still in progress are
+    /// cancelled.
     pub(crate) fn observe(&mut self) -> BTreeMap<ContainerId, ObservedState> {
         let mut observed = BTreeMap::new();
         for (id, container) in &mut self.containers {

@@ -1,7 +1,8 @@
 //! Checkers for the invariants in `ARCHITECTURE.md`, one per file.
 //!
-//! Each checker observes the events of a run (`Fact`) and keeps its own state, so it does not have to trust the state
-//! machines of master and agent. In addition, each state machine's own `check_invariants` runs after every input.
+//! Each checker observes the events of a run (`Fact`) and keeps its own state, so it does not have
+//! to trust the state machines of master and agent. In addition, each state machine's own
+//! `check_invariants` runs after every input.
 
 mod bounded;
 mod commit_atomic;

@@ -1,8 +1,8 @@
 //! Deterministic simulation: time is virtual, and all randomness comes from one seed.
 //!
-//! Tier 1 runs the real master, allocator and agent cores against models of disks, hosts and the network. Tier 2, in
-//! [`masters`], runs groups of masters with the real replicated log. Tier 3, in [`apps`], adds the real app scheduler
-//! to tier 1.
+//! Tier 1 runs the real master, allocator and agent cores against models of disks, hosts and the
+//! network. Tier 2, in [`masters`], runs groups of masters with the real replicated log. Tier 3, in
+//! [`apps`], adds the real app scheduler to tier 1.
 //!
 //! | Module | Content |
 //! |---|---|

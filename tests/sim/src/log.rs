@@ -1,5 +1,6 @@
-//! A single-node model of the master's log. Entries become durable in order, some time after they are appended. When
-//! the master dies, a random prefix of the unconfirmed entries survives and the rest is lost.
+//! A single-node model of the master's log. Entries become durable in order, some time after they
+//! are appended. When the master dies, a random prefix of the unconfirmed entries survives and the
+//! rest is lost.
 
 use std::collections::VecDeque;
 
@@ -20,7 +21,8 @@ pub(crate) struct Log {
     /// Time at which the last entry becomes durable.
     last_durable_ns: u64,
     rng: Rng,
-    /// Time until which the log's simulated disk is stalled. New entries do not become durable before then.
+    /// Time until which the log's simulated disk is stalled. New entries do not become durable
+    /// before then.
     pub(crate) stalled_until: u64,
     latency_max_ns: u64,
 }
@@ -42,8 +44,8 @@ impl Log {
         }
     }
 
-    /// Makes `master` the leader. A random prefix of the previous leader's pending entries survives the change. Returns
-    /// the commands of those entries.
+    /// Makes `master` the leader. A random prefix of the previous leader's pending entries survives
+    /// the change. Returns the commands of those entries.
     pub(crate) fn set_leader(&mut self, master: usize) -> Vec<Command> {
         let kept = self.rng.below(self.pending.len() as u64 + 1);
         let committed =
@@ -54,7 +56,8 @@ impl Log {
         committed
     }
 
-    /// Appends an entry. Returns the time at which it is durable, or `None` if `master` is no longer leader.
+    /// Appends an entry. Returns the time at which it is durable, or `None` if `master` is no
+    /// longer leader.
     pub(crate) fn append(&mut self, now: u64, master: usize, entry: Vec<Command>) -> Option<u64> {
         if self.leader != Some(master) {
             return None;

@@ -1,5 +1,5 @@
-//! `mezzo-sim`: runs the simulation for one or more seeds. `cargo xtask sim` validates the options, and builds and
-//! starts this program.
+//! `mezzo-sim`: runs the simulation for one or more seeds. `cargo xtask sim` validates the options,
+//! and builds and starts this program.
 
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};

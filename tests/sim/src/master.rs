@@ -1,5 +1,5 @@
-//! A simulated master process: the real state machine (`master/core`), driven by a model of the leader's event loop
-//! (`master/src/leader.rs`).
+//! A simulated master process: the real state machine (`master/core`), driven by a model of the
+//! leader's event loop (`master/src/leader.rs`).
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -70,7 +70,8 @@ pub(crate) fn config(rng: &mut Rng) -> Config {
 }
 
 impl World {
-    /// Starts a new leader from the log. The previous leader may still be running, unaware that it was deposed.
+    /// Starts a new leader from the log. The previous leader may still be running, unaware that it
+    /// was deposed.
     pub(crate) fn start_master(&mut self) {
         let number = self.masters_started;
         self.masters_started += 1;
@@ -155,8 +156,8 @@ impl World {
         self.settle_master(process);
     }
 
-    /// Commits the oldest pending log entry of master `number`, and sends the messages that were waiting for that
-    /// entry.
+    /// Commits the oldest pending log entry of master `number`, and sends the messages that were
+    /// waiting for that entry.
     pub(crate) fn entry_durable(&mut self, number: usize) {
         let Some(entry) = self.log.pop_durable(number) else { return };
         for command in &entry {
@@ -172,7 +173,8 @@ impl World {
         self.settle_master(process);
     }
 
-    /// Executes the pending effects of the master's state machine, as `Leader::settle` does in the real master.
+    /// Executes the pending effects of the master's state machine, as `Leader::settle` does in the
+    /// real master.
     fn settle_master(&mut self, mut process: MasterProcess) {
         let mut entry = Vec::new();
         while let Some(effect) = process.core.poll_effect() {
@@ -205,8 +207,9 @@ impl World {
                     self.monitor.observe(&Fact::View { master, change: &change });
                 }
                 Effect::Audit(_) | Effect::LogUnreachable { .. } | Effect::LogReplaced { .. } => {}
-                // A master halts if it would otherwise remove a larger share of its agents than the configured limit
-                // allows. The simulation sets that limit to 100%, so a halt is a bug.
+                // A master halts if it would otherwise remove a larger share of its agents than the
+                // configured limit allows. The simulation sets that limit to 100%, so a halt is a
+                // bug.
                 Effect::Halt(reason) => panic!("the master halts: {reason}"),
             }
         }
@@ -216,8 +219,8 @@ impl World {
                     process.in_flight.push_back(process.persisted);
                     self.queue.push(at, SimEvent::Durable { master: process.number });
                 }
-                // The log refused the entry because this master was deposed. The entry stays in `in_flight` and never
-                // commits.
+                // The log refused the entry because this master was deposed. The entry stays in
+                // `in_flight` and never commits.
                 None => process.in_flight.push_back(process.persisted),
             }
         }

@@ -1,6 +1,7 @@
 //! Simulation, tier 2: groups of masters with the real raft log, registry and store.
 //!
-//! Disks lose power, clocks drift, and the network drops, duplicates and delays messages and partitions the group.
+//! Disks lose power, clocks drift, and the network drops, duplicates and delays messages and
+//! partitions the group.
 //!
 //! | Module | Content |
 //! |---|---|

@@ -1,12 +1,14 @@
-//! Simulated connections. Each connection delivers messages in order, with its own latency, until it is closed or
-//! breaks. A broken connection drops messages in flight, and both ends notice only after a delay.
+//! Simulated connections. Each connection delivers messages in order, with its own latency, until
+//! it is closed or breaks. A broken connection drops messages in flight, and both ends notice only
+//! after a delay.
 
 use std::collections::BTreeMap;
 
 use crate::rng::Rng;
 
-/// A connection id, unique within a run. The state machines of master and agent also use it as their id for the
-/// connection: the link id for an agent's connection, and the stream id for a framework's subscription.
+/// A connection id, unique within a run. The state machines of master and agent also use it as
+/// their id for the connection: the link id for an agent's connection, and the stream id for a
+/// framework's subscription.
 pub(crate) type ConnId = u64;
 
 /// One end of a connection. The client is the agent or framework that connected.
@@ -39,10 +41,11 @@ pub(crate) struct Conn {
     pub(crate) client: Client,
     /// The index of the master process at the other end. Each start of a master gets a new index.
     pub(crate) master: usize,
-    /// True for each end that is still open. Index 0 is the client (agent or framework), and index 1 is the master.
+    /// True for each end that is still open. Index 0 is the client (agent or framework), and index
+    /// 1 is the master.
     open: [bool; 2],
-    /// True for each direction that drops messages. Index 0 is towards the client (agent or framework), and index 1 is
-    /// towards the master.
+    /// True for each direction that drops messages. Index 0 is towards the client (agent or
+    /// framework), and index 1 is towards the master.
     cut: [bool; 2],
     /// Arrival time of the last message in each direction.
     last_arrival_ns: [u64; 2],
@@ -93,7 +96,8 @@ impl Network {
         self.conns.get(&id)
     }
 
-    /// Returns the arrival time of a message sent to `to` now, or `None` if the sender's end is closed.
+    /// Returns the arrival time of a message sent to `to` now, or `None` if the sender's end is
+    /// closed.
     pub(crate) fn send(&mut self, now: u64, id: ConnId, to: End) -> Option<u64> {
         let conn = self.conns.get_mut(&id)?;
         if !conn.open[index(to.other())] {
@@ -115,7 +119,8 @@ impl Network {
         self.conns.get(&id).is_some_and(|conn| conn.open[index(end)])
     }
 
-    /// Closes one end. Returns the time at which the peer notices, unless the peer is closed or cut off.
+    /// Closes one end. Returns the time at which the peer notices, unless the peer is closed or cut
+    /// off.
     pub(crate) fn close(&mut self, now: u64, id: ConnId, end: End) -> Option<u64> {
         let at = self.send(now, id, end.other());
         let conn = self.conns.get_mut(&id)?;

@@ -8,8 +8,8 @@ use crate::fact::Fact;
 use crate::world::{MS, SimEvent, World};
 
 impl World {
-    /// Changes the container at once and answers later, so that the agent can die in between. A failure restores the old
-    /// size, which an earlier run of the agent may have changed.
+    /// Changes the container at once and answers later, so that the agent can die in between. A
+    /// failure restores the old size, which an earlier run of the agent may have changed.
     pub(crate) fn begin_resize(&mut self, number: usize, id: ContainerId, resize: &Resize) {
         let agent = &mut self.agents[number];
         let (delay, fails) = (agent.rng.skewed(MS, 2_000 * MS), agent.rng.chance(30));

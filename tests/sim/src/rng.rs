@@ -1,9 +1,10 @@
-//! The only source of randomness in a simulation run: independent random number generators, all derived from one seed.
+//! The only source of randomness in a simulation run: independent random number generators, all
+//! derived from one seed.
 
 use mezzo_types::IdSource;
 
-/// A seeded random number generator. Generators are independent: drawing from one generator does not change the
-/// sequence of another.
+/// A seeded random number generator. Generators are independent: drawing from one generator does
+/// not change the sequence of another.
 #[derive(Clone, Debug)]
 pub struct Rng(IdSource);
 
@@ -35,8 +36,9 @@ impl Rng {
         low + self.below(high.saturating_sub(low).saturating_add(1))
     }
 
-    /// Returns a random number in `low..=high` from a roughly log-uniform distribution. Most values are small and a few
-    /// are large, like disk and network latencies. Both bounds must be positive.
+    /// Returns a random number in `low..=high` from a roughly log-uniform distribution. Most values
+    /// are small and a few are large, like disk and network latencies. Both bounds must be
+    /// positive.
     pub fn skewed(&mut self, low: u64, high: u64) -> u64 {
         let doublings = u64::from(64 - (high / low.max(1)).leading_zeros());
         let top = low.max(1) << self.below(doublings.max(1)).min(40);
@@ -52,7 +54,8 @@ impl Rng {
         items.get(self.below(items.len() as u64) as usize)
     }
 
-    /// Returns an index with a probability proportional to its weight, or `None` if all weights are zero.
+    /// Returns an index with a probability proportional to its weight, or `None` if all weights are
+    /// zero.
     pub fn weighted(&mut self, weights: &[u64]) -> Option<usize> {
         let sum = weights.iter().sum::<u64>();
         let mut remaining = (sum > 0).then(|| self.below(sum))?;

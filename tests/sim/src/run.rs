@@ -12,8 +12,9 @@ use crate::world::{MS, World};
 /// Default number of faults in a run.
 pub const STEPS: u64 = 300;
 
-/// Virtual time within which the cluster must converge after the last fault. It exceeds the sum of the longest
-/// timeouts: ten minutes between retries of a status update, and ten minutes for framework failover.
+/// Virtual time within which the cluster must converge after the last fault. It exceeds the sum of
+/// the longest timeouts: ten minutes between retries of a status update, and ten minutes for
+/// framework failover.
 const CONVERGENCE_TIMEOUT_NS: u64 = 3_600_000 * MS;
 
 /// Interval between convergence checks.
@@ -22,7 +23,8 @@ const CHECK_INTERVAL_NS: u64 = 2_000 * MS;
 /// The kind of simulation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tier {
-    /// Runs the real state machines of master, agent and allocator, with a simulated log in place of raft.
+    /// Runs the real state machines of master, agent and allocator, with a simulated log in place
+    /// of raft.
     Cores,
     /// Groups of masters with the real replicated log; see [`masters`].
     Masters,
@@ -73,7 +75,8 @@ impl Outcome {
         format!("cargo xtask sim {tier}--seed {} --steps {}", self.seed, self.steps)
     }
 
-    /// Returns the report of a failed run: the end of the trace, the violated invariant and the replay command.
+    /// Returns the report of a failed run: the end of the trace, the violated invariant and the
+    /// replay command.
     pub fn report(&self) -> Option<String> {
         let failure = self.failure.as_ref()?;
         let mut text = String::new();

@@ -1,5 +1,6 @@
-//! A model of the agent's store. Written records survive a crash of the agent, and flushed records survive power loss.
-//! As with the real write-ahead log, power loss drops a suffix of the unflushed batches.
+//! A model of the agent's store. Written records survive a crash of the agent, and flushed records
+//! survive power loss. As with the real write-ahead log, power loss drops a suffix of the unflushed
+//! batches.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -8,13 +8,14 @@ use crate::rng::Rng;
 use crate::run::{STEPS, run_with};
 use crate::world::{EPOCH_NS, World};
 
-/// Checks `suspicion-invisible`: with suspicions, frameworks without the capability AGENT_CONDITIONS get the same events
-/// at the same times as without suspicions.
+/// Checks `suspicion-invisible`: with suspicions, frameworks without the capability
+/// AGENT_CONDITIONS get the same events at the same times as without suspicions.
 ///
 /// # Errors
 /// Returns the first line in which the traces differ.
 pub fn check_invisible(seed: u64) -> Result<(), String> {
-    // Both runs give the master the same number of inputs, because each input advances its searches.
+    // Both runs give the master the same number of inputs, because each input advances its
+    // searches.
     let runs = [0, 60].map(|suspect_percent| {
         let mut rng = Rng::new(seed, 6);
         run_with(seed, STEPS, true, |world| {

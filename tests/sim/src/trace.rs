@@ -1,7 +1,7 @@
 //! The trace of a run, with one line per event.
 //!
-//! Lines are hashed as they are added, so two runs can be compared without storing them. The last lines are kept for
-//! failure reports; the full trace is only kept on request.
+//! Lines are hashed as they are added, so two runs can be compared without storing them. The last
+//! lines are kept for failure reports; the full trace is only kept on request.
 
 use std::collections::VecDeque;
 use std::fmt::{Arguments, Write as _};

@@ -58,8 +58,8 @@ impl World {
         }
     }
 
-    /// Simulates a task's write to each of its volumes. The invariant `no-volume-lost` counts the writes to detect
-    /// lost data.
+    /// Simulates a task's write to each of its volumes. The invariant `no-volume-lost` counts the
+    /// writes to detect lost data.
     pub(crate) fn write_to_volumes(&mut self, number: usize, resources: &Resources) {
         for volume in resources.persistent_volumes().iter() {
             if !is_made_by_operation(volume) {
@@ -75,8 +75,8 @@ impl World {
     }
 }
 
-/// Returns true if a CREATE operation made the volume. Returns false for a volume from the agent's configuration, for
-/// which the simulation keeps no directory.
+/// Returns true if a CREATE operation made the volume. Returns false for a volume from the agent's
+/// configuration, for which the simulation keeps no directory.
 fn is_made_by_operation(volume: &Resource) -> bool {
     volume.reservations.iter().any(|level| level.kind == ReservationKind::Dynamic)
 }

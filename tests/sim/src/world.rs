@@ -77,7 +77,8 @@ pub(crate) enum SimEvent {
         conn: ConnId,
         message: Box<MasterToAgent>,
     },
-    /// Notifies the agent's state machine that the agent itself has closed its connection to the master.
+    /// Notifies the agent's state machine that the agent itself has closed its connection to the
+    /// master.
     LinkClosedByAgent {
         agent: usize,
         starts: u64,
@@ -154,8 +155,8 @@ pub(crate) enum SimEvent {
     Fault,
 }
 
-/// The complete state of a simulated cluster of masters, agents and frameworks. A simple model replaces the replicated
-/// log (tier 1 of the simulation).
+/// The complete state of a simulated cluster of masters, agents and frameworks. A simple model
+/// replaces the replicated log (tier 1 of the simulation).
 pub struct World {
     pub(crate) now_ns: u64,
     pub(crate) queue: Queue<SimEvent>,
@@ -178,8 +179,8 @@ pub struct World {
     pub(crate) monitor: Monitor,
     /// True once fault injection has ended. The cluster must then converge to a consistent state.
     pub(crate) settling: bool,
-    /// After the faults have ended, frameworks decline all offers until this time. Afterwards they hold their offers,
-    /// so that the invariants can check that all resources are offered.
+    /// After the faults have ended, frameworks decline all offers until this time. Afterwards they
+    /// hold their offers, so that the invariants can check that all resources are offered.
     pub(crate) declines_until: u64,
 }
 
@@ -453,9 +454,9 @@ impl World {
         });
     }
 
-    /// Returns true if no machine uses this agent id any more. That happens if the agent lost power before it had
-    /// flushed the id to disk, or if it left the cluster without the master noticing. The tasks under this id stay
-    /// unreachable until an operator marks the agent as gone.
+    /// Returns true if no machine uses this agent id any more. That happens if the agent lost power
+    /// before it had flushed the id to disk, or if it left the cluster without the master noticing.
+    /// The tasks under this id stay unreachable until an operator marks the agent as gone.
     pub(crate) fn is_abandoned(&self, id: &str) -> bool {
         !self.agents.iter().any(|agent| {
             let process = agent.process.as_ref();

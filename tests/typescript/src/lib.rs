@@ -1,6 +1,8 @@
-//! Keeps `web/src/generated` equal to the Rust types that the page sends and reads (`docs/internals/web.md`).
+//! Keeps `web/src/generated` equal to the Rust types that the page sends and reads
+//! (`docs/internals/web.md`).
 //!
-//! The types derive [`TS`] only in the unit tests of their crates, so the product does not depend on ts-rs.
+//! The types derive [`TS`] only in the unit tests of their crates, so the product does not depend
+//! on ts-rs.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -26,7 +28,8 @@ impl Declarations {
         self
     }
 
-    /// Compares the declarations with a file in `web/src/generated`. `MEZZO_RECORD=1` rewrites the file instead.
+    /// Compares the declarations with a file in `web/src/generated`. `MEZZO_RECORD=1` rewrites the
+    /// file instead.
     ///
     /// # Panics
     /// The file differs, or cannot be written.

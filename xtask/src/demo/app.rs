@@ -1,4 +1,5 @@
-//! The scenarios with an app: three web servers behind the router, which answers requests throughout.
+//! The scenarios with an app: three web servers behind the router, which answers requests
+//! throughout.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

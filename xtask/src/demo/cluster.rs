@@ -96,7 +96,8 @@ impl Cluster {
         }
     }
 
-    /// Starts `mezzo dev`, which is the only way to run an agent without root. It contains the other daemons too.
+    /// Starts `mezzo dev`, which is the only way to run an agent without root. It contains the
+    /// other daemons too.
     fn start_dev(&mut self) -> Result<()> {
         let mut command =
             self.mezzo(["dev", "--app-port=0", "--data-dir", &self.path(ROOTLESS_DATA)]);
@@ -196,13 +197,15 @@ impl Cluster {
     pub fn mezzo<'a>(&self, arguments: impl IntoIterator<Item = &'a str>) -> Command {
         use std::os::unix::process::CommandExt;
         let mut command = self.mode.command(&self.mezzo);
-        // Use a separate process group, so that Ctrl-C does not reach the child. The demo stops its children itself.
+        // Use a separate process group, so that Ctrl-C does not reach the child. The demo stops its
+        // children itself.
         command.args(arguments).env("MEZZO_MASTER", self.address()).process_group(0);
         command.stdin(Stdio::null());
         command
     }
 
-    /// Runs a `mezzo` command and returns its output. Fails on Ctrl-C, or if the command takes longer than `limit`.
+    /// Runs a `mezzo` command and returns its output. Fails on Ctrl-C, or if the command takes
+    /// longer than `limit`.
     pub fn output(&mut self, mut command: Command, limit: Duration) -> Result<Output> {
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().context("cannot start mezzo")?;
@@ -258,7 +261,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Returns the JSON rows of `mezzo ps`, `agents` or `frameworks`. The list is empty if the command fails.
+    /// Returns the JSON rows of `mezzo ps`, `agents` or `frameworks`. The list is empty if the
+    /// command fails.
     pub fn list(&mut self, subcommand: &str) -> Vec<Value> {
         let mut command = self.mezzo([subcommand, "--output", "json"]);
         let Ok(output) = command.stderr(Stdio::null()).output() else { return Vec::new() };
@@ -351,7 +355,8 @@ impl Cluster {
         let entries = std::fs::read_dir(base).into_iter().flatten().flatten();
         let hierarchies = entries.map(|entry| entry.path()).chain([base.to_owned()]);
         let groups = hierarchies.map(|hierarchy| hierarchy.join(&self.cgroup));
-        // `cpu` is often a symlink to `cpu,cpuacct`, so resolve the paths to remove each cgroup only once.
+        // `cpu` is often a symlink to `cpu,cpuacct`, so resolve the paths to remove each cgroup
+        // only once.
         let mut groups = Vec::from_iter(groups.filter_map(|group| group.canonicalize().ok()));
         groups.sort();
         groups.dedup();
@@ -362,7 +367,8 @@ impl Cluster {
         self.spawn(name, self.mezzo(arguments.iter().copied()))
     }
 
-    /// Starts a daemon and sends its output to a log file. Cleaning up the cluster stops the daemon.
+    /// Starts a daemon and sends its output to a log file. Cleaning up the cluster stops the
+    /// daemon.
     pub fn spawn(&mut self, name: &'static str, mut command: Command) -> Result<()> {
         let log = self.log_path(name);
         let log = File::options()
@@ -411,7 +417,8 @@ impl Drop for Cluster {
     }
 }
 
-/// Creates a directory that all users can read and only its owner can ever write, regardless of the umask.
+/// Creates a directory that all users can read and only its owner can ever write, regardless of the
+/// umask.
 fn create_directory() -> std::io::Result<TempDir> {
     let private = Permissions::from_mode(0o700);
     let directory =
@@ -428,7 +435,8 @@ fn time_scale() -> Result<u32> {
     })
 }
 
-/// Removes a cgroup tree, children first. Retries because a cgroup stays busy briefly after its last process is killed.
+/// Removes a cgroup tree, children first. Retries because a cgroup stays busy briefly after its
+/// last process is killed.
 fn remove_cgroup(group: &Path) -> Result<()> {
     let entries = std::fs::read_dir(group).into_iter().flatten().flatten();
     for entry in entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())) {

@@ -1,4 +1,5 @@
-//! The scenario with a container image: builds an image, pushes it to a registry on loopback, and runs it.
+//! The scenario with a container image: builds an image, pushes it to a registry on loopback, and
+//! runs it.
 
 use std::time::Instant;
 

@@ -22,7 +22,8 @@ pub enum Mode {
     Isolated,
     /// `mezzo dev` runs as the current user (`docs/operations/rootless.md`).
     Rootless,
-    /// `mezzo dev` runs as `nobody`, because root has no privileges here and root's agent always isolates its tasks.
+    /// `mezzo dev` runs as `nobody`, because root has no privileges here and root's agent always
+    /// isolates its tasks.
     RootlessAsNobody,
 }
 
@@ -54,8 +55,8 @@ impl Mode {
         command
     }
 
-    /// Makes the programs in `binaries` and a data directory in `directory` available to the cluster's user. Returns
-    /// the path of `mezzo`.
+    /// Makes the programs in `binaries` and a data directory in `directory` available to the
+    /// cluster's user. Returns the path of `mezzo`.
     ///
     /// # Errors
     /// When a program cannot be copied, or the directory cannot change its owner.
@@ -70,7 +71,8 @@ impl Mode {
                 .and_then(|_| std::fs::set_permissions(&copy, Permissions::from_mode(0o755)))
                 .with_context(|| format!("cannot create {}", copy.display()))?;
         }
-        // Root writes its logs into `directory`, so the user must not be able to put symbolic links there.
+        // Root writes its logs into `directory`, so the user must not be able to put symbolic links
+        // there.
         let data = directory.join(ROOTLESS_DATA);
         DirBuilder::new()
             .mode(0o700)

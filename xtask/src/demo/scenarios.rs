@@ -39,8 +39,8 @@ pub fn burner(cluster: &mut Cluster) -> Result<String> {
             .is_none_or(|current| !current.is_same(&before))
             .then_some(()))
     })?;
-    // Allow a wide margin below the requested CPUs, because a busy machine may give the task less. Allow only a small
-    // margin above.
+    // Allow a wide margin below the requested CPUs, because a busy machine may give the task less.
+    // Allow only a small margin above.
     ensure!(
         (SHARE * 0.25..=SHARE * 1.15).contains(&used_cpus),
         "the task requested {SHARE} CPUs, but used {used_cpus:.3} over {:.1} s",
@@ -91,14 +91,16 @@ pub fn survivor(cluster: &mut Cluster) -> Result<String> {
     let read_log = || std::fs::read_to_string(&log_path).unwrap_or_default();
     run.stdout(log.try_clone()?).stderr(log);
     let mut run = run.spawn().context("cannot start mezzo")?;
-    // `mezzo run` needs the master to find the task's output, and the rootless agent shares its process with the master.
+    // `mezzo run` needs the master to find the task's output, and the rootless agent shares its
+    // process with the master.
     cluster.wait("the task's output", |_| {
         Ok((read_log().lines().filter(|line| *line == "started").count() == 2).then_some(()))
     })?;
     let before = wait_for_shell(cluster, argument)?;
 
     cluster.kill_agent()?;
-    // Wait for the disconnection first. Otherwise the check below could see the state from before the crash.
+    // Wait for the disconnection first. Otherwise the check below could see the state from before
+    // the crash.
     cluster.wait("the agent to be disconnected", |cluster| {
         Ok(cluster.list("agents").iter().all(|agent| agent["state"] != "active").then_some(()))
     })?;

@@ -1,5 +1,6 @@
-//! Checks that a release has no test-only features, and that the benchmarks enable no further features in its crates.
-//! `cargo xtask bench --release` then measures the programs that `cargo xtask dist` packages, and both share one build.
+//! Checks that a release has no test-only features, and that the benchmarks enable no further
+//! features in its crates. `cargo xtask bench --release` then measures the programs that
+//! `cargo xtask dist` packages, and both share one build.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
-//! Checks that the client, which is `mezzo` without the feature `daemons`, depends only on portable crates. The check
-//! compiles nothing; the suite `client` does.
+//! Checks that the client, which is `mezzo` without the feature `daemons`, depends only on portable
+//! crates. The check compiles nothing; the suite `client` does.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,8 @@ use anyhow::Result;
 use crate::cargo;
 use crate::client::{MACOS, SELECTION, WINDOWS};
 
-/// The crates of the workspace that the client may use. Run the suite `client` after adding a crate.
+/// The crates of the workspace that the client may use. Run the suite `client` after adding a
+/// crate.
 const PORTABLE: &[&str] = &[
     "mezzo-access",
     "mezzo-atomic-file",
@@ -33,7 +34,8 @@ const PORTABLE: &[&str] = &[
 const LINUX_ONLY: &[&str] = &["aya", "cgroups", "inotify", "netlink", "nvml", "procfs"];
 /// Beginnings of the names of libraries for Linux and macOS.
 const UNIX_ONLY: &[&str] = &["nix", "signal-hook"];
-/// The bindings that the client may use. Other `-sys` crates, such as that of RocksDB, need a native library.
+/// The bindings that the client may use. Other `-sys` crates, such as that of RocksDB, need a
+/// native library.
 const SYSTEM_BINDINGS: &[&str] =
     &["core-foundation-sys", "system-configuration-sys", "windows-sys"];
 

@@ -1,4 +1,5 @@
-//! The archives for Linux and Windows. Each unpacks into one directory that is named like the archive.
+//! The archives for Linux and Windows. Each unpacks into one directory that is named like the
+//! archive.
 
 use std::path::Path;
 
@@ -8,7 +9,8 @@ use super::tree::Tree;
 use super::{Release, command, linux};
 use crate::cargo;
 
-/// Writes `NAME.tar.gz` with the files for Linux and their installer. The same inputs give the same bytes.
+/// Writes `NAME.tar.gz` with the files for Linux and their installer. The same inputs give the same
+/// bytes.
 pub fn tar(release: &Release, name: &str, licenses: &Path) -> Result<()> {
     let tree = Tree::new(name)?;
     linux::add_files(&tree, release, licenses)?;

@@ -8,7 +8,8 @@ use super::tree::Tree;
 use super::{Release, VERSION, command, libraries, linux};
 use crate::cargo;
 
-/// `mezzo` has packed relocations (`cli/build.rs`), and `dpkg-shlibdeps` overlooks that they need this version.
+/// `mezzo` has packed relocations (`cli/build.rs`), and `dpkg-shlibdeps` overlooks that they need
+/// this version.
 const OLDEST_LIBC: &str = "libc6 (>= 2.36)";
 
 /// Returns `version` in Debian's notation, in which `0.3.0~dev` sorts before `0.3.0`.

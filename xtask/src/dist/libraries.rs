@@ -1,5 +1,5 @@
-//! Shared libraries that the binaries need. Each is either copied into the package or declared as a dependency on a
-//! Debian package.
+//! Shared libraries that the binaries need. Each is either copied into the package or declared as a
+//! dependency on a Debian package.
 
 use std::path::{Path, PathBuf};
 
@@ -12,8 +12,8 @@ use crate::{cargo, prebuilt};
 /// Directory of the bundled libraries in the package.
 const DIRECTORY: &str = "usr/lib/mezzo";
 
-/// Copies the prebuilt libraries of a binary into the package, and makes the binary load the copies. Only
-/// binaries of the profile `dev` load such libraries (see `prebuilt`).
+/// Copies the prebuilt libraries of a binary into the package, and makes the binary load the
+/// copies. Only binaries of the profile `dev` load such libraries (see `prebuilt`).
 ///
 /// # Errors
 /// When a tool fails or a file cannot be copied.
@@ -28,7 +28,8 @@ pub fn bundle(tree: &Tree, binary: &Path) -> Result<()> {
     for library in &libraries {
         tree.copy(library, &format!("{DIRECTORY}/{}", name(library)))?;
     }
-    // Patch only the binary's reference to RocksDB. RocksDB finds the other bundled libraries in its own directory.
+    // Patch only the binary's reference to RocksDB. RocksDB finds the other bundled libraries in
+    // its own directory.
     let prefix = rocksdb
         .parent()
         .and_then(Path::parent)
@@ -50,12 +51,14 @@ fn name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-/// Returns the value of the `Depends` field: the Debian packages that provide the libraries that are not bundled.
+/// Returns the value of the `Depends` field: the Debian packages that provide the libraries that
+/// are not bundled.
 ///
 /// # Errors
 /// When `dpkg-shlibdeps` fails or names no package.
 pub fn dependencies(tree: &Tree, binaries: &[PathBuf]) -> Result<String> {
-    // `dpkg-shlibdeps` requires a `debian/control` file in its working directory, but does not use the content.
+    // `dpkg-shlibdeps` requires a `debian/control` file in its working directory, but does not use
+    // the content.
     let debian = tree.parent().join("debian");
     let write = || {
         std::fs::create_dir(&debian)?;

@@ -1,7 +1,8 @@
 //! Collects the licences of the software of other authors that the programs contain.
 //!
-//! The texts come from the sources of the linked crates, which include the C and C++ libraries that these crates compile.
-//! The introductions in `packaging/licenses` name the code that Cargo does not know.
+//! The texts come from the sources of the linked crates, which include the C and C++ libraries that
+//! these crates compile. The introductions in `packaging/licenses` name the code that Cargo does
+//! not know.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -53,7 +54,8 @@ pub fn windows() -> Result<String> {
 
 #[derive(Default)]
 struct Licenses {
-    /// One line for each crate, with its declared licence. Some crates are published without a licence file.
+    /// One line for each crate, with its declared licence. Some crates are published without a
+    /// licence file.
     crates: BTreeSet<String>,
     /// Many crates have the same text, which is printed only once.
     components_by_text: BTreeMap<String, BTreeSet<String>>,
@@ -62,7 +64,8 @@ struct Licenses {
 impl Licenses {
     /// Reads the licences of the crates that are linked into a `selection` of packages.
     fn of_crates(target: &str, selection: &[&str]) -> Result<Self> {
-        // Only `cargo tree` resolves the features as the build does, and only `cargo metadata` locates the sources.
+        // Only `cargo tree` resolves the features as the build does, and only `cargo metadata`
+        // locates the sources.
         let tree =
             cargo::tree(&[&["--target", target], selection].concat(), "normal,no-proc-macro")?;
         let mut metadata = cargo::command(["metadata", "--locked", "--format-version=1"]);

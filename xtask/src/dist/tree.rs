@@ -57,13 +57,15 @@ impl Tree {
         Ok(path)
     }
 
-    /// Copies a file into the tree. Only scripts become executable, regardless of the source's mode.
+    /// Copies a file into the tree. Only scripts become executable, regardless of the source's
+    /// mode.
     pub fn copy(&self, source: impl AsRef<Path>, relative_path: &str) -> Result<PathBuf> {
         let content = read(source)?;
         self.write_file(relative_path, content.starts_with(b"#!"), &content)
     }
 
-    /// Copies a program or a library without its symbols. `tool` is the `strip` program of the binary's platform.
+    /// Copies a program or a library without its symbols. `tool` is the `strip` program of the
+    /// binary's platform.
     pub fn copy_stripped(&self, tool: &str, source: &Path, relative_path: &str) -> Result<PathBuf> {
         let path = self.write_file(relative_path, !relative_path.ends_with(".so"), b"")?;
         let mut strip = command(tool, &["--strip-unneeded", "--remove-section=.comment", "-o"]);
@@ -80,7 +82,8 @@ impl Tree {
         cargo::run(gzip)
     }
 
-    /// Returns the content of the `md5sums` control file, which covers all files except dpkg's control files.
+    /// Returns the content of the `md5sums` control file, which covers all files except dpkg's
+    /// control files.
     pub fn md5sums(&self) -> Result<String> {
         let mut files = Vec::new();
         collect_files(self.root.clone(), &mut files)?;

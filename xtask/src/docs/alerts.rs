@@ -1,4 +1,5 @@
-//! Checks the Prometheus configuration and the alert rules of `docs/operations/alerts.md` with promtool.
+//! Checks the Prometheus configuration and the alert rules of `docs/operations/alerts.md` with
+//! promtool.
 
 use std::process::Command;
 
@@ -20,7 +21,8 @@ pub fn check(page: &str) -> Result<()> {
         write(&directory.path().join(name), saved_file(page, name)?)?;
     }
     write(&directory.path().join("tests.yml"), RULE_TESTS)?;
-    // Take promtool from Debian's `prometheus` package, because conda-forge's package does not include it.
+    // Take promtool from Debian's `prometheus` package, because conda-forge's package does not
+    // include it.
     let program = apt::find_or_unpack("promtool", "prometheus")?;
     for arguments in [["check", "config", "prometheus.yml"], ["test", "rules", "tests.yml"]] {
         let mut promtool = Command::new(&program);
@@ -30,8 +32,8 @@ pub fn check(page: &str) -> Result<()> {
     Ok(())
 }
 
-/// Returns the content of the file `name` that `page` tells the reader to save. That is the first YAML block after a
-/// phrase such as "Save this as `name`".
+/// Returns the content of the file `name` that `page` tells the reader to save. That is the first
+/// YAML block after a phrase such as "Save this as `name`".
 fn saved_file<'a>(page: &'a str, name: &str) -> Result<&'a str> {
     let words = format!("this as `{name}`");
     page.split_once(words.as_str())

@@ -1,6 +1,8 @@
-//! Checks that the `mezzo` commands in the documentation use only subcommands and flags that `--help` lists.
+//! Checks that the `mezzo` commands in the documentation use only subcommands and flags that
+//! `--help` lists.
 //!
-//! This check also covers the commands that cannot run unattended, and the commands inside sentences.
+//! This check also covers the commands that cannot run unattended, and the commands inside
+//! sentences.
 
 use std::path::Path;
 
@@ -9,7 +11,8 @@ use anyhow::{Context, Result, ensure};
 use super::read_source;
 use super::reference::subcommands;
 
-/// Checks the commands on `pages` against `reference`, the text that [`super::reference::commands`] generates.
+/// Checks the commands on `pages` against `reference`, the text that [`super::reference::commands`]
+/// generates.
 ///
 /// # Errors
 /// When commands have unknown subcommands or flags. The error lists all of them.
@@ -27,8 +30,9 @@ pub fn check(reference: &str, pages: &[&Path]) -> Result<()> {
     Ok(())
 }
 
-/// Returns the arguments of each `mezzo` command that begins a line, a code span, a command substitution or a stage of
-/// a pipeline. The arguments end before a comment or the command of a task.
+/// Returns the arguments of each `mezzo` command that begins a line, a code span, a command
+/// substitution or a stage of a pipeline. The arguments end before a comment or the command of a
+/// task.
 fn find(text: &str) -> Vec<Vec<&str>> {
     let commands = text.split(['\n', '`', '(', ')', '|']).filter_map(|piece| {
         let mut words = piece.split_whitespace().skip_while(|word| matches!(*word, "$" | "sudo"));

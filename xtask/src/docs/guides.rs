@@ -1,4 +1,5 @@
-//! Runs the commands of the guides that can share one `mezzo dev` cluster. Every command must succeed.
+//! Runs the commands of the guides that can share one `mezzo dev` cluster. Every command must
+//! succeed.
 
 use std::path::Path;
 
@@ -14,7 +15,8 @@ struct Section {
     heading: &'static str,
     /// Commands that create the state which the section assumes.
     preparation: &'static [&'static str],
-    /// Placeholders and example values in the section's commands, each with the text that replaces it.
+    /// Placeholders and example values in the section's commands, each with the text that replaces
+    /// it.
     replacements: &'static [(&'static str, &'static str)],
 }
 
@@ -27,7 +29,8 @@ impl Section {
 /// Host name of the agent of `mezzo dev`.
 const HOST: &str = "127.0.0.1";
 
-/// Sections in the order in which they run. A section sees the state that the earlier sections left.
+/// Sections in the order in which they run. A section sees the state that the earlier sections
+/// left.
 const SECTIONS: &[Section] = &[
     Section::new("docs/security/tls.md", "## Certificates"),
     Section {
@@ -52,8 +55,8 @@ const SECTIONS: &[Section] = &[
         replacements: &[("node7", HOST)],
         ..Section::new("docs/operations/maintenance.md", "## Agents")
     },
-    // The next two sections raise the log level for some minutes. Use 1 ms instead, so that the log does not flood the
-    // output.
+    // The next two sections raise the log level for some minutes. Use 1 ms instead, so that the log
+    // does not flood the output.
     Section {
         replacements: &[("15mins", "1ms")],
         ..Section::new("docs/operations/maintenance.md", "## Flags and log levels")
@@ -71,8 +74,8 @@ const SECTIONS: &[Section] = &[
         ],
         ..Section::new("docs/internals/allocation.md", "# Resource allocation")
     },
-    // Use the page's placeholders `FILE` and `DIR` as literal file names. The restore creates `DIR` as a master's work
-    // directory, which the next section inspects.
+    // Use the page's placeholders `FILE` and `DIR` as literal file names. The restore creates `DIR`
+    // as a master's work directory, which the next section inspects.
     Section {
         preparation: &["mezzo log backup FILE"],
         replacements: &[("log restore", "log restore --without-secrets-key")],
@@ -85,11 +88,13 @@ const SECTIONS: &[Section] = &[
 /// Directory in which the guides keep their files. A temporary directory replaces it.
 const CONFIG_DIR: &str = "/etc/mezzo";
 
-/// Shell code that precedes each command. It makes `curl` fail on an HTTP error. It also replaces `sudo` with a
-/// function that just runs its arguments, because the samples already run as root and `sudo` may not be installed.
+/// Shell code that precedes each command. It makes `curl` fail on an HTTP error. It also replaces
+/// `sudo` with a function that just runs its arguments, because the samples already run as root and
+/// `sudo` may not be installed.
 const FUNCTIONS: &str = "curl() { command curl --fail-with-body \"$@\"; }\nsudo() { \"$@\"; }\n";
 
-/// Runs the commands of [`SECTIONS`] in a temporary directory. Call this function in a new network namespace.
+/// Runs the commands of [`SECTIONS`] in a temporary directory. Call this function in a new network
+/// namespace.
 pub(super) fn run(binaries: &Path) -> Result<()> {
     let directory = tempfile::tempdir()?;
     let secrets = directory.path().join("secrets");
@@ -115,7 +120,8 @@ fn run_section(binaries: &Path, section: &Section, directory: &str) -> Result<()
         let line = replacements.fold(line, |line, (from, to)| line.replace(from, to));
         let line = line.replace(CONFIG_DIR, directory);
         if is_assignment(&line) {
-            // Each command runs in a new shell, so repeat the assignment before the following commands.
+            // Each command runs in a new shell, so repeat the assignment before the following
+            // commands.
             setup += &format!("{line}\n");
         } else {
             Step { command: &line, expected: "" }.run(binaries, &setup)?;
@@ -128,8 +134,8 @@ fn is_assignment(line: &str) -> bool {
     line.split_once('=').is_some_and(|(name, _)| name.chars().all(|c| c.is_ascii_uppercase()))
 }
 
-/// Starts a master with the command and the JSON configuration that `docs/operations/rate-limits.md` shows. Call this function in
-/// a new network namespace.
+/// Starts a master with the command and the JSON configuration that
+/// `docs/operations/rate-limits.md` shows. Call this function in a new network namespace.
 pub(super) fn rate_limits(binaries: &Path) -> Result<()> {
     let lines = commands(&read_source("docs/operations/rate-limits.md")?, "# Rate limits")?;
     let (start, json) = lines.split_first().context("the page has no commands")?;

@@ -1,4 +1,5 @@
-//! Checks links. Reads the built HTML, because the Markdown does not contain the anchors that mdBook generates.
+//! Checks links. Reads the built HTML, because the Markdown does not contain the anchors that
+//! mdBook generates.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
@@ -7,8 +8,9 @@ use anyhow::{Context, Result, ensure};
 
 use super::between;
 
-/// Checks the relative links and images of `pages`. Returns the other files of `repository` that the pages refer to,
-/// which the caller must copy into `site`. Links to other sites are not checked.
+/// Checks the relative links and images of `pages`. Returns the other files of `repository` that
+/// the pages refer to, which the caller must copy into `site`. Links to other sites are not
+/// checked.
 ///
 /// # Errors
 /// When links are broken. The error lists all of them.
@@ -49,7 +51,8 @@ fn has_anchor(html: &str, anchor: &str) -> bool {
     anchor.is_empty() || html.contains(&format!(" id=\"{anchor}\""))
 }
 
-/// Resolves a link on `page` to a path relative to the site's root. Returns `None` if the link points outside the site.
+/// Resolves a link on `page` to a path relative to the site's root. Returns `None` if the link
+/// points outside the site.
 fn resolve(page: &Path, link: &str) -> Option<PathBuf> {
     if link.is_empty() {
         return Some(page.to_owned());

@@ -1,4 +1,5 @@
-//! Generates the list of metrics from the daemons' catalogs, and checks the catalogs against a running cluster.
+//! Generates the list of metrics from the daemons' catalogs, and checks the catalogs against a
+//! running cluster.
 //!
 //! `docs/checklists/metric.md` explains the format of a catalog.
 
@@ -63,8 +64,8 @@ impl Catalog {
         format!("{header}|---|---|---|---|---|---|\n{rows}")
     }
 
-    /// Checks that the catalog declares every metric in `scrape`. Also checks that `scrape` has every metric that
-    /// always exists according to the catalog.
+    /// Checks that the catalog declares every metric in `scrape`. Also checks that `scrape` has
+    /// every metric that always exists according to the catalog.
     pub fn check(&self, scrape: &Scrape) -> Result<()> {
         let families = families(&scrape.prometheus);
         let mut keys = BTreeSet::new();
@@ -148,7 +149,8 @@ impl Metric {
     }
 
     fn declares_key(&self, key: &str) -> bool {
-        // The key of a timer's statistic is the timer's name plus a suffix, as in `…_ms/p99`. Remove that suffix.
+        // The key of a timer's statistic is the timer's name plus a suffix, as in `…_ms/p99`.
+        // Remove that suffix.
         let name = match key.rsplit_once('/') {
             Some((timer, _)) if self.kind == "histogram" && timer.ends_with("_ms") => timer,
             _ => key,
@@ -157,7 +159,8 @@ impl Metric {
     }
 }
 
-/// Returns whether `name` is `pattern` with a value for each placeholder. A value cannot contain a slash.
+/// Returns whether `name` is `pattern` with a value for each placeholder. A value cannot contain a
+/// slash.
 fn is_instance(pattern: &str, name: &str) -> bool {
     if !pattern.contains('<') {
         return pattern == name;
@@ -193,8 +196,8 @@ mod tests {
     const TIMER: &str =
         "# TYPE mezzo_m_sync_seconds histogram\nmezzo_m_sync_seconds_bucket{le=\"1\"} 0\n";
 
-    /// Checks a scrape against `CATALOG`. The scrape has the catalog's timer, plus `families` in `/metrics` and
-    /// `snapshot` in `/metrics/snapshot`.
+    /// Checks a scrape against `CATALOG`. The scrape has the catalog's timer, plus `families` in
+    /// `/metrics` and `snapshot` in `/metrics/snapshot`.
     fn check(families: &str, snapshot: &str) -> Result<()> {
         let prometheus = format!("{TIMER}{families}");
         let snapshot = format!("{{\"m/sync_ms/count\":0}}{snapshot}");

@@ -19,7 +19,8 @@ const APIS: [(&str, &[&str]); 4] = [
 /// Returns the `--help` of the subcommand `path` and of all subcommands below it.
 pub fn commands(mezzo: &Path, path: &[&str]) -> Result<String> {
     let mut command = Command::new(mezzo);
-    // The help shows the current values of environment variables, which must not end up on the site.
+    // The help shows the current values of environment variables, which must not end up on the
+    // site.
     command.args(path).arg("--help").env_clear();
     let help = cargo::read(command)?;
     let title = [&["mezzo"], path].concat().join(" ");
@@ -41,8 +42,8 @@ pub(super) fn subcommands(help: &str) -> Vec<&str> {
             matches!(heading.split_once(' '), Some((_, "commands"))) || *heading == "Commands"
         })
         .flat_map(|(_, list)| list.lines());
-    // Take the first word of each line as a subcommand name. A wrapped description line is indented further, so it
-    // yields an empty name, which is filtered out below.
+    // Take the first word of each line as a subcommand name. A wrapped description line is indented
+    // further, so it yields an empty name, which is filtered out below.
     let names = lines.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
     names.filter(|name| !matches!(*name, "" | "help")).collect()
 }

@@ -22,12 +22,13 @@ const THREE_MASTERS: (&str, &str) =
 /// Page and heading of the section whose commands pull `busybox` from Docker Hub.
 const IMAGES: (&str, &str) = ("docs/tasks/images.md", "# Container images");
 
-/// Prefixes of sample commands that are not run. They select or start a cluster, and this module provides its own
-/// cluster.
+/// Prefixes of sample commands that are not run. They select or start a cluster, and this module
+/// provides its own cluster.
 const SKIPPED: [&str; 2] = ["export ", "mezzo dev"];
 
-/// Shell code that is appended to the documented commands that start three masters and an agent. On SIGTERM, it stops
-/// the agent with SIGUSR1 and then the masters, as `docs/operations/high-availability.md` describes.
+/// Shell code that is appended to the documented commands that start three masters and an agent. On
+/// SIGTERM, it stops the agent with SIGUSR1 and then the masters, as
+/// `docs/operations/high-availability.md` describes.
 const STOP_ON_SIGTERM: &str =
     "agent=$!; trap 'kill -USR1 $agent; wait $agent; kill $(jobs -p); wait; exit' TERM; wait";
 
@@ -77,13 +78,15 @@ fn on_dev_cluster(binaries: &Path, commands: &[String], variables: &[(&str, &Pat
     commands.try_for_each(|command| Step { command, expected: "" }.run(binaries, ""))
 }
 
-/// Starts the cluster with the script in `lines`, whose first line sets `MEZZO_MASTER`, and runs a task.
+/// Starts the cluster with the script in `lines`, whose first line sets `MEZZO_MASTER`, and runs a
+/// task.
 fn three_masters(binaries: &Path, lines: &[String]) -> Result<()> {
     let _cluster = Cluster::start(|directory| {
         let script = lines.join("\n").replace("/tmp/mezzo", &directory.to_string_lossy());
         let mut bash = command(binaries, "bash");
         bash.arg("-c").arg(format!("{script}\n{STOP_ON_SIGTERM}"));
-        // Use a separate runtime directory, to avoid conflicts with an agent that is installed on this machine.
+        // Use a separate runtime directory, to avoid conflicts with an agent that is installed on
+        // this machine.
         bash.env("MEZZO_RUNTIME_DIR", directory.join("run"));
         bash.env("MEZZO_CGROUPS_ROOT", format!("mezzo-docs-{}", std::process::id()));
         bash
@@ -98,8 +101,8 @@ fn three_masters(binaries: &Path, lines: &[String]) -> Result<()> {
     .try_for_each(|step| step.run(binaries, &export))
 }
 
-/// Returns the indented lines between `heading` and the next heading. Fails if there are no such lines. A line that
-/// ends with a backslash is joined with the next line.
+/// Returns the indented lines between `heading` and the next heading. Fails if there are no such
+/// lines. A line that ends with a backslash is joined with the next line.
 pub(super) fn commands(page: &str, heading: &str) -> Result<Vec<String>> {
     let page = page.replace("\\\n", "");
     let section = page.lines().skip_while(|line| *line != heading).skip(1);

@@ -1,7 +1,7 @@
 //! Runs the commands of `docs/get-started.md` and compares their output with the page.
 //!
-//! In a `console` block, a line that starts with `$ ` is a command. Each following line must appear in the command's
-//! output, where `…` matches any text. The first command must be `mezzo dev`.
+//! In a `console` block, a line that starts with `$ ` is a command. Each following line must appear
+//! in the command's output, where `…` matches any text. The first command must be `mezzo dev`.
 
 use std::fs::{File, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -21,15 +21,16 @@ use crate::cargo;
 /// Time limit for one command to print the expected output.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Commands that run only once, because they change the cluster. All other commands are retried until their output
-/// matches the page.
+/// Commands that run only once, because they change the cluster. All other commands are retried
+/// until their output matches the page.
 const NOT_REPEATED: [&str; 2] = ["mezzo run", "mezzo kill"];
-/// An extra command that runs after the tutorial's commands, so that the cluster also exports the quota metrics.
+/// An extra command that runs after the tutorial's commands, so that the cluster also exports the
+/// quota metrics.
 const SET_QUOTA: Step<'static> =
     Step { command: "mezzo quota set eng --guarantee cpus:0.1 --limit cpus:1", expected: "" };
 
-/// A daemon's metrics, fetched after each tutorial command and concatenated. Fetching them only once would miss the
-/// metrics that exist only while a task runs.
+/// A daemon's metrics, fetched after each tutorial command and concatenated. Fetching them only
+/// once would miss the metrics that exist only while a task runs.
 #[derive(Default)]
 pub struct Scrape {
     /// Responses of `/metrics`.
@@ -129,9 +130,11 @@ fn steps(page: &str) -> Vec<Step<'_>> {
     steps.collect()
 }
 
-/// Returns whether `line` matches `pattern`. Runs of spaces count as one space, and `…` matches any text.
+/// Returns whether `line` matches `pattern`. Runs of spaces count as one space, and `…` matches any
+/// text.
 pub(super) fn matches(pattern: &str, line: &str) -> bool {
-    // Surround the pattern and the line with line breaks, so that the pattern must match the whole line.
+    // Surround the pattern and the line with line breaks, so that the pattern must match the whole
+    // line.
     let normalize =
         |text: &str| format!("\n{}\n", Vec::from_iter(text.split_whitespace()).join(" "));
     let (pattern, line) = (normalize(pattern), normalize(line));
@@ -174,15 +177,16 @@ fn shell(binaries: &Path, line: &str) -> Result<String> {
     Ok(text)
 }
 
-/// A process that runs a cluster. Dropping it sends SIGTERM, which stops the tasks and removes their cgroups.
+/// A process that runs a cluster. Dropping it sends SIGTERM, which stops the tasks and removes
+/// their cgroups.
 pub(super) struct Cluster {
     process: Child,
     directory: TempDir,
 }
 
 impl Cluster {
-    /// Creates a temporary directory for the cluster, passes it to `build`, and starts the command that `build`
-    /// returns.
+    /// Creates a temporary directory for the cluster, passes it to `build`, and starts the command
+    /// that `build` returns.
     pub(super) fn start(build: impl FnOnce(&Path) -> Command) -> Result<Cluster> {
         // Tasks that do not run as root must reach their sandboxes.
         let permissions = Permissions::from_mode(0o755);
@@ -193,7 +197,8 @@ impl Cluster {
         Ok(Cluster { process: process.context("cannot start the cluster")?, directory })
     }
 
-    /// Starts `mezzo dev` with these environment variables, and waits until it prints the output in `start.expected`.
+    /// Starts `mezzo dev` with these environment variables, and waits until it prints the output in
+    /// `start.expected`.
     pub(super) fn dev(
         binaries: &Path,
         start: &Step<'_>,

@@ -1,4 +1,5 @@
-//! The manifest of the compiled eBPF object that is committed to the repository: digests and tool versions.
+//! The manifest of the compiled eBPF object that is committed to the repository: digests and tool
+//! versions.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,5 @@
-//! The eBPF toolchain: a rustc with the sources of `core`, its LLVM version, and a linker built with that LLVM.
+//! The eBPF toolchain: a rustc with the sources of `core`, its LLVM version, and a linker built
+//! with that LLVM.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -27,8 +28,9 @@ pub struct Toolchain {
 }
 
 impl Toolchain {
-    /// Finds a compiler that has the standard library's sources. Tries `EBPF_RUSTC`, rustup and `/usr/bin` in this
-    /// order, and otherwise installs Debian's compiler. Builds `bpf-linker` if it is missing.
+    /// Finds a compiler that has the standard library's sources. Tries `EBPF_RUSTC`, rustup and
+    /// `/usr/bin` in this order, and otherwise installs Debian's compiler. Builds `bpf-linker` if
+    /// it is missing.
     ///
     /// # Errors
     /// When a tool is missing and cannot be installed.
@@ -70,8 +72,8 @@ impl Toolchain {
         if linker_directory.join("bin/bpf-linker").exists() {
             return Ok(());
         }
-        // Install bpf-linker into a directory of its own. Unset `RUSTFLAGS`, because flags meant for Mezzo may not suit
-        // it.
+        // Install bpf-linker into a directory of its own. Unset `RUSTFLAGS`, because flags meant
+        // for Mezzo may not suit it.
         let mut install =
             cargo::command(["install", "bpf-linker", "--locked", "--no-default-features"]);
         install

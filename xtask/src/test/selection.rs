@@ -1,7 +1,7 @@
 //! Selects the default tests that can run on this machine.
 //!
-//! Tests are described by [filtersets](https://nexte.st/docs/filtersets). The suite `fresh` fails if a test that needs
-//! root or the suite `ecosystem` is not listed here.
+//! Tests are described by [filtersets](https://nexte.st/docs/filtersets). The suite `fresh` fails
+//! if a test that needs root or the suite `ecosystem` is not listed here.
 
 use anyhow::Result;
 
@@ -11,7 +11,8 @@ use crate::packages::{CURL, FINCORE, JAVA, OPENSSL, PYTHON, Package, ZOOKEEPER};
 use crate::preflight::{Preflight, Requirement};
 use crate::scope::Scope;
 
-/// The suite `ecosystem`. The default tests are the rest of nextest's default profile, so CI cannot miss a test.
+/// The suite `ecosystem`. The default tests are the rest of nextest's default profile, so CI cannot
+/// miss a test.
 pub const ECOSYSTEM: &str = "binary(e2e) & (
     test(/^(conformance::pymesos|clients::python_sdk|languages::jni|plugins|services::zookeeper)::/)
     | test(/^(apps::dashboard|web::browser|zookeeper::(intruder|kazoo))::/)
@@ -183,7 +184,8 @@ impl Selection {
         host::prepare_with_optional(&packages)
     }
 
-    /// Runs the selected tests of `scope` whose names contain one of the `filters`, if any are given.
+    /// Runs the selected tests of `scope` whose names contain one of the `filters`, if any are
+    /// given.
     ///
     /// # Errors
     /// When a test fails, or no test is selected.

@@ -15,8 +15,8 @@ use crate::preflight::Requirement;
 use crate::scope::Scope;
 use crate::{apt, client, ebpf, fresh, host, kills, outages, prebuilt, upgrade, vm, web};
 
-/// Number of outages in the suite: ten rounds of 44. In total, the test kills the leader 200 times, pauses a master 100
-/// times, and injects every other kind of outage ten times.
+/// Number of outages in the suite: ten rounds of 44. In total, the test kills the leader 200 times,
+/// pauses a master 100 times, and injects every other kind of outage ten times.
 const SUITE_OUTAGE_COUNT: u32 = 440;
 
 /// Tests that take too long for every change, or need more than Debian's packages and crates.

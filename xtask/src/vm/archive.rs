@@ -6,7 +6,8 @@ use anyhow::{Context, Result};
 
 use super::kernel::Kernel;
 
-/// The init script. Mounts file systems and cgroups, runs `/command`, reports its exit code and powers off.
+/// The init script. Mounts file systems and cgroups, runs `/command`, reports its exit code and
+/// powers off.
 pub const INIT: &str = include_str!("init.sh");
 
 const BUSYBOX: &str = "/bin/busybox";
@@ -47,8 +48,8 @@ impl Archive {
         self.entries += 1;
         let size = u32::try_from(content.len()).unwrap_or(u32::MAX);
         let name_size = u32::try_from(name.len() + 1).unwrap_or(u32::MAX);
-        // The cpio header: inode, mode, owner, group, link count, time, size, major and minor of the file's device, major
-        // and minor of a device node, name length, checksum.
+        // The cpio header: inode, mode, owner, group, link count, time, size, major and minor of
+        // the file's device, major and minor of a device node, name length, checksum.
         let fields = [self.entries, mode, 0, 0, 1, 0, size, 0, 0, 0, 0, name_size, 0];
         self.bytes.extend(b"070701");
         for field in fields {

@@ -9,7 +9,8 @@ use crate::cargo;
 
 /// Metapackage that depends on the newest kernel for virtual machines.
 const KERNEL_METAPACKAGE: &str = "linux-image-cloud-amd64";
-/// Drivers that are needed before the root file system is mounted. Each may be a module or built in.
+/// Drivers that are needed before the root file system is mounted. Each may be a module or built
+/// in.
 const DRIVERS: [&str; 5] = ["virtio_pci", "virtio_console", "virtio_blk", "virtiofs", "overlay"];
 
 /// An unpacked kernel.
@@ -95,7 +96,8 @@ fn unpack(root: &Path) -> Result<()> {
     std::fs::write(root.join("complete"), package).context("cannot write below target/vm")
 }
 
-/// Returns the files of a module and its dependencies, in load order. Built-in modules have no file.
+/// Returns the files of a module and its dependencies, in load order. Built-in modules have no
+/// file.
 fn module_files(root: &Path, release: &str, name: &str) -> Result<Vec<PathBuf>> {
     let mut modprobe = Command::new("/sbin/modprobe");
     modprobe.arg("-d").arg(root).args(["-S", release, "--show-depends", name]);

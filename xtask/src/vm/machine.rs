@@ -29,8 +29,9 @@ const DISK_BYTES: u64 = 8 << 30;
 const FILE_SERVERS: [&str; 2] = ["/usr/lib/qemu/virtiofsd", "/usr/libexec/virtiofsd"];
 /// Time limit for virtiofsd to create its socket.
 const SERVER_START_TIMEOUT: Duration = Duration::from_secs(20);
-/// Time without a heartbeat after which the guest counts as frozen. `init.sh` sends a heartbeat every ten seconds. The
-/// limit also covers a slow boot, and the kernel's report of a blocked process.
+/// Time without a heartbeat after which the guest counts as frozen. `init.sh` sends a heartbeat
+/// every ten seconds. The limit also covers a slow boot, and the kernel's report of a blocked
+/// process.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(150);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Environment variables that are passed to the guest.
@@ -47,12 +48,12 @@ impl Machine {
         Machine { kernel }
     }
 
-    /// Boots the machine, runs a shell command in the current directory and powers off. Streams the command's output to
-    /// stdout and returns its exit code.
+    /// Boots the machine, runs a shell command in the current directory and powers off. Streams the
+    /// command's output to stdout and returns its exit code.
     ///
     /// # Errors
-    /// When the machine does not start, freezes, takes longer than `limit`, or stops without reporting an exit code.
-    /// The error includes the last lines of the machine's console.
+    /// When the machine does not start, freezes, takes longer than `limit`, or stops without
+    /// reporting an exit code. The error includes the last lines of the machine's console.
     pub fn run(&self, line: &str, limit: Duration) -> Result<u8> {
         let interrupted = Arc::new(AtomicBool::new(false));
         for signal in [SIGINT, SIGTERM, SIGHUP] {
@@ -158,8 +159,9 @@ enum Accelerator {
 }
 
 impl Accelerator {
-    /// Selects KVM only if `/dev/kvm` opens and `kvm_intel` or `kvm_amd` is loaded. Opening `/dev/kvm` is not enough:
-    /// if this host is itself a virtual machine, the device may open, but a stock guest kernel may hang under it.
+    /// Selects KVM only if `/dev/kvm` opens and `kvm_intel` or `kvm_amd` is loaded. Opening
+    /// `/dev/kvm` is not enough: if this host is itself a virtual machine, the device may open, but
+    /// a stock guest kernel may hang under it.
     fn probe() -> Self {
         let has_driver = ["kvm_intel", "kvm_amd"]
             .iter()
@@ -178,9 +180,10 @@ impl Accelerator {
     fn arguments(&self) -> [&'static str; 4] {
         match self {
             Accelerator::Kvm => ["-accel", "kvm", "-cpu", "host"],
-            // With a thread for each CPU, QEMU 7.2 can keep the translation of a breakpoint that the kernel has already
-            // removed from its code. The guest then loops forever. The kernel patches its code with such breakpoints
-            // whenever it switches a static key, for example for the first CPU limit.
+            // With a thread for each CPU, QEMU 7.2 can keep the translation of a breakpoint that
+            // the kernel has already removed from its code. The guest then loops forever. The
+            // kernel patches its code with such breakpoints whenever it switches a static key, for
+            // example for the first CPU limit.
             Accelerator::Emulation => {
                 ["-accel", "tcg,thread=single,tb-size=512", "-cpu", "max,la57=off"]
             }

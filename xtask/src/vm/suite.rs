@@ -93,8 +93,8 @@ const SELECTIONS: &[TestSelection] = &[
     TestSelection { binary_id: "mezzo-tests-e2e::e2e", names: &["disks::project_quotas::"] },
 ];
 
-/// Runs the demo and the built tests in a single boot. With `filters`, runs only the tests whose names contain a filter;
-/// the name of the demo is `demo`.
+/// Runs the demo and the built tests in a single boot. With `filters`, runs only the tests whose
+/// names contain a filter; the name of the demo is `demo`.
 ///
 /// # Errors
 /// When the virtual machine or a test fails, or no test is selected.
@@ -124,7 +124,8 @@ pub fn run(filters: &[String]) -> Result<()> {
 }
 
 impl TestSelection {
-    /// Returns the shell code that runs the selected tests in nextest's `list`, or `None` if `filters` match no test.
+    /// Returns the shell code that runs the selected tests in nextest's `list`, or `None` if
+    /// `filters` match no test.
     fn command(&self, list: &Value, filters: &[String]) -> Result<Option<String>> {
         let TestSelection { binary_id, names } = *self;
         let binary = &list["rust-suites"][binary_id];
@@ -161,7 +162,8 @@ fn matches_any(name: &str, filters: &[impl AsRef<str>]) -> bool {
     filters.is_empty() || filters.iter().any(|filter| name.contains(filter.as_ref()))
 }
 
-/// Returns shell code that runs `command` in `directory` with a time limit, and sets `failed` if it fails.
+/// Returns shell code that runs `command` in `directory` with a time limit, and sets `failed` if it
+/// fails.
 fn step(title: &str, directory: &str, command: &str) -> String {
     let directory = quoted(directory);
     format!(

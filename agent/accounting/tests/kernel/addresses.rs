@@ -11,7 +11,8 @@ use crate::fixture::{Fixture, Task, python, time_scale};
 const STABLE: Ipv4Addr = Ipv4Addr::new(127, 9, 9, 9);
 const ALL_PORTS: SocketAddrV4 = SocketAddrV4::new(STABLE, 0);
 
-/// Listens on port 80 of all addresses. `reach` connects, and returns the address at which the connection arrived.
+/// Listens on port 80 of all addresses. `reach` connects, and returns the address at which the
+/// connection arrived.
 const PRELUDE: &str = "
 from errno import errorcode
 from socket import *

@@ -7,8 +7,9 @@ use mezzo_agent_accounting::{Access, Device, Devices, Flow, Grant, PortPolicy, U
 
 use crate::fixture::{Fixture, eventually, expect_success, ports, python, time_scale};
 
-/// The CPU times from eBPF and from the cgroup controller must agree within 1 %. Steal time in a virtual machine can
-/// spoil a measurement (docs/internals/ebpf.md), so the test retries; a systematic error fails every attempt.
+/// The CPU times from eBPF and from the cgroup controller must agree within 1 %. Steal time in a
+/// virtual machine can spoil a measurement (docs/internals/ebpf.md), so the test retries; a
+/// systematic error fails every attempt.
 #[test]
 fn processor_time_agrees_with_the_controller() {
     const ATTEMPTS: usize = 40;
@@ -18,11 +19,12 @@ fn processor_time_agrees_with_the_controller() {
     for attempt in 0..ATTEMPTS {
         let task = fixture.unrestricted_task(&accounting, &format!("task{attempt}"));
         let stolen_before_ns = stolen_ns();
-        // Under emulation, the two times differ by up to 4 % while Python starts, so the loop must be much longer.
+        // Under emulation, the two times differ by up to 4 % while Python starts, so the loop must
+        // be much longer.
         let seconds = 0.3 * f64::from(time_scale().pow(2));
         task.python(&format!("import time\nwhile time.process_time() < {seconds}: pass\n"));
-        // Poll until the CPU time stops changing. eBPF counts a process's last time slice only when the process leaves
-        // the CPU, which can be after its parent has seen the exit.
+        // Poll until the CPU time stops changing. eBPF counts a process's last time slice only when
+        // the process leaves the CPU, which can be after its parent has seen the exit.
         let ratio = eventually("the last slice to count", || {
             let ebpf_cpu_ns = |_| task.usage(&accounting).counters.on_cpu_ns;
             let before = ebpf_cpu_ns(());
@@ -30,8 +32,9 @@ fn processor_time_agrees_with_the_controller() {
             let stat = std::fs::read_to_string(task.cgroup.join("cpu.stat")).expect("reads");
             let usage = stat.lines().find_map(|line| line.strip_prefix("usage_usec "));
             let controller_ns = usage.expect("usage").parse::<f64>().expect("a number") * 1e3;
-            // Subtract the steal time (time that the hypervisor took from this virtual machine). The CPU time from eBPF
-            // includes it, but the CPU time from the cgroup controller does not.
+            // Subtract the steal time (time that the hypervisor took from this virtual machine).
+            // The CPU time from eBPF includes it, but the CPU time from the cgroup controller does
+            // not.
             let steal_ns =
                 (stolen_ns() - stolen_before_ns).min(before as f64 - controller_ns).max(0.0);
             (before > 0 && before == ebpf_cpu_ns(()))
@@ -94,8 +97,9 @@ fn direct_io_is_counted_to_the_byte() {
     let written = writer.usage(&accounting).counters;
     assert_eq!((written.written_bytes, written.write_operations), (BYTES, 32));
 
-    // Retry until the counts are exact. If the `dd` binary or the file's metadata is not in the page cache, reading
-    // them from disk adds to the task's counts. By the next attempt they are cached.
+    // Retry until the counts are exact. If the `dd` binary or the file's metadata is not in the
+    // page cache, reading them from disk adds to the task's counts. By the next attempt they are
+    // cached.
     let mut read_counts = Vec::new();
     let exact = (0..ATTEMPTS).any(|attempt| {
         let reader = fixture.unrestricted_task(&accounting, &format!("reader{attempt}"));
@@ -132,8 +136,8 @@ fn check_short_tasks(rounds: u64) {
     let fixture = Fixture::new("many");
     let accounting = fixture.open();
     let grant = ports(PortPolicy::Enforce, false, &[(31000, 31010)]);
-    // The script forks one process per cgroup, and each process sends one UDP datagram. Sending succeeds although no
-    // process listens on the destination port.
+    // The script forks one process per cgroup, and each process sends one UDP datagram. Sending
+    // succeeds although no process listens on the destination port.
     let script = "import os, socket, sys\n\
         for group in sys.stdin.read().split():\n\
         \x20   pid = os.fork()\n\
@@ -182,8 +186,8 @@ fn check_short_tasks(rounds: u64) {
     assert!(accounting.delays().expect("reads").is_empty());
 }
 
-/// Adds tasks from several threads as fast as possible. The kernel allocates map entries from a small pool that it
-/// refills asynchronously, so such a burst can cause a temporary ENOMEM.
+/// Adds tasks from several threads as fast as possible. The kernel allocates map entries from a
+/// small pool that it refills asynchronously, so such a burst can cause a temporary ENOMEM.
 #[test]
 fn admits_every_task_of_a_burst() {
     const THREADS: usize = 8;
@@ -235,7 +239,8 @@ fn removal_deletes_port_and_device_grants() {
     assert!(accounting.snapshot().expect("reads").is_empty());
     assert!(accounting.delays().expect("reads").is_empty());
 
-    // Simulate a restart of the agent. The reopened maps must not list any of the removed tasks either.
+    // Simulate a restart of the agent. The reopened maps must not list any of the removed tasks
+    // either.
     drop(accounting);
     let accounting = fixture.open();
     assert_eq!(accounting.tasks().expect("reads"), []);

@@ -24,8 +24,8 @@ fn allows_only_granted_devices_under_any_name() {
     let accounting = fixture.open();
     let mut events = accounting.events().expect("a stream");
     let directory = fixture.directory.path();
-    // Create nodes for /dev/zero, /dev/kmsg and /dev/loop0 under other names. The test uses them in place of devices
-    // such as GPUs, which the test machine may lack.
+    // Create nodes for /dev/zero, /dev/kmsg and /dev/loop0 under other names. The test uses them in
+    // place of devices such as GPUs, which the test machine may lack.
     create_node(directory, "safe", SFlag::S_IFCHR, 1, 5);
     create_node(directory, "messages", SFlag::S_IFCHR, 1, 11);
     create_node(directory, "disk", SFlag::S_IFBLK, 7, 0);

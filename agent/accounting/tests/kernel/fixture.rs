@@ -11,7 +11,8 @@ use mezzo_agent_accounting::{
 };
 use nix::mount::{MntFlags, umount2};
 
-/// Returns the real Python executable. `python3` on the PATH may be a wrapper that starts extra processes.
+/// Returns the real Python executable. `python3` on the PATH may be a wrapper that starts extra
+/// processes.
 pub fn python() -> &'static str {
     static PYTHON: OnceLock<String> = OnceLock::new();
     PYTHON.get_or_init(|| {
@@ -33,7 +34,8 @@ fn wait_timeout() -> Duration {
 }
 
 pub struct Fixture {
-    /// The cgroup that plays the agent's root cgroup in this test. The cgroups of the test's tasks are its children.
+    /// The cgroup that plays the agent's root cgroup in this test. The cgroups of the test's tasks
+    /// are its children.
     pub root: PathBuf,
     pub directory: tempfile::TempDir,
 }
@@ -56,8 +58,8 @@ impl Fixture {
         self.directory.path().join("bpf")
     }
 
-    /// Returns options with the committed eBPF object, or with the object that `cargo xtask build-ebpf --check` has just
-    /// built.
+    /// Returns options with the committed eBPF object, or with the object that
+    /// `cargo xtask build-ebpf --check` has just built.
     pub fn options(&self) -> Options {
         let mut options = Options::new(&self.root, self.bpffs().join("mezzo/agent"));
         if let Some(path) = std::env::var_os("MEZZO_EBPF_OBJECT") {
@@ -126,7 +128,8 @@ pub struct Task {
 }
 
 impl Task {
-    /// Builds a command that runs in the task's cgroup, or in a child cgroup such as `a/b`, which is created if necessary.
+    /// Builds a command that runs in the task's cgroup, or in a child cgroup such as `a/b`, which
+    /// is created if necessary.
     pub fn command(&self, child: &str, command: &[&str]) -> Command {
         let cgroup = self.cgroup.join(child);
         fs::create_dir_all(&cgroup).expect("a child cgroup");

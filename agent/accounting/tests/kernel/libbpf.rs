@@ -11,7 +11,8 @@ use mezzo_agent_sys::{bpf_open, bpf_run_time_statistics};
 use crate::fixture::{Fixture, eventually};
 use crate::network::{DATAGRAMS, RECEIVER, send};
 
-/// Returns the ids of the eBPF programs that are attached to the cgroup with the id `root`, keyed by attach type.
+/// Returns the ids of the eBPF programs that are attached to the cgroup with the id `root`, keyed
+/// by attach type.
 fn attached_programs(root: u64) -> BTreeMap<String, u32> {
     let root_program = |link: LinkInfo| match link.info {
         LinkTypeInfo::Cgroup(cgroup) if cgroup.cgroup_id == root => {
@@ -109,8 +110,8 @@ fn libbpf_run_counts_and_map_values_match_usage() {
         let attach_type = format!("{attach_type:?}");
         after[&attach_type] - before[&attach_type]
     };
-    // The egress and ingress programs each run exactly once per datagram that the task sent. They are attached to this
-    // test's root cgroup, so they see no other traffic.
+    // The egress and ingress programs each run exactly once per datagram that the task sent. They
+    // are attached to this test's root cgroup, so they see no other traffic.
     assert_eq!(run_count(ProgramAttachType::CgroupInetEgress), DATAGRAMS);
     assert_eq!(run_count(ProgramAttachType::CgroupInetIngress), DATAGRAMS);
     assert_eq!(

@@ -1,5 +1,5 @@
-//! Tests of accounting and enforcement on the real kernel. They need root, and use private cgroups, network namespaces
-//! and bpffs mounts.
+//! Tests of accounting and enforcement on the real kernel. They need root, and use private cgroups,
+//! network namespaces and bpffs mounts.
 
 mod addresses;
 mod counting;

@@ -136,7 +136,8 @@ fn a_stream_over_a_veth_pair_is_counted_to_the_byte() {
     std::io::BufRead::read_line(&mut output, &mut line).expect("reads");
     assert_eq!(line.trim(), BYTES.to_string());
 
-    // Each packet has a 20-byte IP header and a 32-byte TCP header with timestamps. Each side's SYN has 8 more bytes.
+    // Each packet has a 20-byte IP header and a 32-byte TCP header with timestamps. Each side's SYN
+    // has 8 more bytes.
     let (sent, received) = (client.usage(&accounting), server.usage(&accounting));
     let (outbound, inbound) = (sent.counters.ipv4.tcp_out, received.counters.ipv4.tcp_in);
     let payload = |flow: mezzo_agent_accounting::Flow| flow.bytes - 52 * flow.packets - 8;

@@ -8,9 +8,9 @@ use mezzo_agent_accounting::{Accounting, Grant, PortPolicy, clear_offered_ports}
 
 use crate::fixture::{Fixture, Task, ports, python};
 
-/// Python helpers. `fate(s)` waits for a packet. It returns 'received' once `s` (or `ready`, if given) is readable, and
-/// 'dropped' once `SO_MEMINFO` (55) shows a drop on `s`. `reach(s)` sends a connection request or a datagram to `s`,
-/// and returns `fate(s)`.
+/// Python helpers. `fate(s)` waits for a packet. It returns 'received' once `s` (or `ready`, if
+/// given) is readable, and 'dropped' once `SO_MEMINFO` (55) shows a drop on `s`. `reach(s)` sends a
+/// connection request or a datagram to `s`, and returns `fate(s)`.
 const HELPERS: &str = "import select, socket, struct, sys\n\
     TCP, UDP, HOST = socket.SOCK_STREAM, socket.SOCK_DGRAM, '127.0.0.1'\n\
     def bound(kind, port):\n\
@@ -38,9 +38,9 @@ fn port_grant(ranges: &[(u16, u16)]) -> Grant {
     ports(PortPolicy::Enforce, true, ranges)
 }
 
-/// Runs the Python code `before` in the task `creator`, then moves the process to the task `holder`. The move
-/// simulates passing the process's sockets to `holder`. Then calls `change`, runs the code `after`, and returns
-/// its output.
+/// Runs the Python code `before` in the task `creator`, then moves the process to the task
+/// `holder`. The move simulates passing the process's sockets to `holder`. Then calls `change`,
+/// runs the code `after`, and returns its output.
 fn run_and_hand_over(
     creator: &Task,
     before: &str,
@@ -80,7 +80,8 @@ fn sockets_of_an_ended_task_receive_nothing_new() {
     let creator = fixture.task_with_grant(&accounting, "maker", &port_grant(&[(31900, 31901)]));
     let holder = fixture.task_with_grant(&accounting, "holder", &port_grant(&[]));
     let before = "tcp, udp, idle = listener(31900), bound(UDP, 31900), bound(TCP, 31901)";
-    // The task `holder` also tries to open a connection from port 31901, which belonged to the ended task.
+    // The task `holder` also tries to open a connection from port 31901, which belonged to the
+    // ended task.
     let after = "print(reach(tcp), reach(udp))\n\
         peer = listener(0); idle.setblocking(False); idle.connect_ex(peer.getsockname())\n\
         print(fate(idle, ready=peer))";
@@ -95,7 +96,8 @@ fn connection_of_an_ended_task_delivers_its_data_and_closes() {
     let accounting = open(&fixture, 31910..=31910);
     let server = fixture.task_with_grant(&accounting, "server", &port_grant(&[(31910, 31910)]));
     let client = fixture.task_with_grant(&accounting, "client", &port_grant(&[]));
-    // The server fills its send buffer, which then drains only if the client's acknowledgements arrive.
+    // The server fills its send buffer, which then drains only if the client's acknowledgements
+    // arrive.
     let before = "l = listener(31910); c = socket.create_connection((HOST, 31910), 60)\n\
         s = l.accept()[0]; s.setblocking(False); left = s.send(bytes(64 << 20)); s.close()";
     let after = "while data := c.recv(1 << 20): left -= len(data)\nprint(left)";
@@ -145,7 +147,8 @@ fn unregistered_cgroup_receives_at_ports_that_are_not_offered() {
         task.python(&format!("{HELPERS}print(reach(listener({port})), reach(bound(UDP, {port})))"))
     };
     assert_eq!([reach(31930), reach(31931)], ["dropped dropped", "received received"]);
-    // Simulate three restarts of the agent: with `--ebpf=off`, with `--ports-policy=enforce`, and with another policy.
+    // Simulate three restarts of the agent: with `--ebpf=off`, with `--ports-policy=enforce`, and
+    // with another policy.
     clear_offered_ports(&fixture.options().pins).expect("clears");
     assert_eq!(reach(31930), "received received");
     drop(open(&fixture, 31930..=31930));

@@ -127,8 +127,8 @@ fn daemon_ports_are_refused_under_every_policy() {
         let results = bind(&task, &["31890", "31891", "31892"]);
         assert_eq!(results, [ALL_REFUSED, ALL_REFUSED, ALL_ALLOWED], "{name}");
     }
-    // The daemon ports stay denied across an agent restart if a task is running. The restarted agent can add more
-    // ports.
+    // The daemon ports stay denied across an agent restart if a task is running. The restarted
+    // agent can add more ports.
     let running = fixture.task("running");
     let mut options = fixture.options();
     options.daemon_ports = vec![31892];
@@ -137,8 +137,8 @@ fn daemon_ports_are_refused_under_every_policy() {
     let accounting = Accounting::open(&options, &[(running.id, observed.clone())])
         .expect("accounting should reopen");
     assert_eq!(bind(&running, &["31890", "31892"]), [ALL_REFUSED, ALL_REFUSED]);
-    // If the agent restarts while no task runs, the set of denied daemon ports is reset. Tasks may then bind the ports
-    // that daemons no longer use.
+    // If the agent restarts while no task runs, the set of denied daemon ports is reset. Tasks may
+    // then bind the ports that daemons no longer use.
     drop(accounting);
     options.daemon_ports = vec![31891];
     let accounting = Accounting::open(&options, &[]).expect("accounting should reopen");
@@ -158,8 +158,9 @@ fn task_with_own_network_may_bind_every_port() {
     assert_eq!(task.usage(&accounting).counters.port_denials, 0);
 }
 
-/// When a socket listens without `bind`, the kernel chooses its port, and a task can narrow that choice to a daemon's
-/// port with `IP_LOCAL_PORT_RANGE`. No eBPF hook can refuse the `listen`, so incoming connections must be dropped.
+/// When a socket listens without `bind`, the kernel chooses its port, and a task can narrow that
+/// choice to a daemon's port with `IP_LOCAL_PORT_RANGE`. No eBPF hook can refuse the `listen`, so
+/// incoming connections must be dropped.
 #[test]
 fn drops_connections_to_a_daemon_port_that_the_kernel_chose() {
     const LISTEN: &str = "import socket, struct\n\
@@ -228,8 +229,8 @@ fn nothing_arrives_at_a_listener_that_never_called_bind() {
     });
     let EventKind::PortDenied { denial, port, .. } = event.kind else { panic!("{event:?}") };
     assert_eq!((event.task, denial, port), (strict.id, Denial::Listen, 0));
-    // The socket option `IP_BIND_ADDRESS_NO_PORT` (24) delays the choice of a port until `listen`. That port must be
-    // counted as denied too.
+    // The socket option `IP_BIND_ADDRESS_NO_PORT` (24) delays the choice of a port until `listen`.
+    // That port must be counted as denied too.
     let late_bind_script = "import socket\ns = socket.socket()\n\
         s.setsockopt(socket.IPPROTO_IP, 24, 1); s.bind(('127.0.0.1', 0)); s.listen(); print('listens')\n";
     assert_eq!(strict.python(late_bind_script), "listens");

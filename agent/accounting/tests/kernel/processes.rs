@@ -23,8 +23,8 @@ fn counts_forks_execs_and_exits_and_reports_first_process_exit() {
     let accounting = fixture.open();
     let mut events = accounting.events().expect("a stream");
     let task = fixture.unrestricted_task(&accounting, "task");
-    // The program starts two children that exec, one child that does not, and a thread. The thread must not count as a
-    // process.
+    // The program starts two children that exec, one child that does not, and a thread. The thread
+    // must not count as a process.
     let program = "import os, subprocess, threading\n\
         subprocess.run(['true']); subprocess.run(['true'])\n\
         pid = os.fork()\n\

@@ -1,5 +1,5 @@
-//! Tests that eBPF keeps enforcing restrictions while no agent runs, and while a restarted agent adopts or replaces the
-//! programs.
+//! Tests that eBPF keeps enforcing restrictions while no agent runs, and while a restarted agent
+//! adopts or replaces the programs.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -28,7 +28,8 @@ impl<'a> Prober<'a> {
         Prober { task, process: task.serve(PROBER) }
     }
 
-    /// Waits until the kernel has counted a hundred more denied binds, then asserts that no bind has succeeded.
+    /// Waits until the kernel has counted a hundred more denied binds, then asserts that no bind
+    /// has succeeded.
     fn assert_still_denied(&mut self, denial_count: impl Fn(&Task) -> u64) {
         let before = denial_count(self.task);
         eventually("a hundred refusals", || {
@@ -97,8 +98,8 @@ fn enforces_while_owner_is_stopped_killed_and_replaced() {
     let (owner, status_line) = OwnerProcess::start(&fixture);
     assert_eq!(status_line, "Fresh []");
     let mut prober = Prober::new(&task);
-    // Read the task's count of denied binds from the pinned eBPF map. `prober` tries to bind a forbidden port in a
-    // loop, and only a rising count shows that it is still trying.
+    // Read the task's count of denied binds from the pinned eBPF map. `prober` tries to bind a
+    // forbidden port in a loop, and only a rising count shows that it is still trying.
     let pinned_denials = |task: &Task| {
         let path = fixture.options().pins;
         let layout = fs::read_dir(path).expect("lists").flatten().next().expect("a layout").path();
@@ -133,8 +134,8 @@ fn replacing_programs_keeps_enforcement_and_counters() {
     let mut prober = Prober::new(&task);
     prober.assert_still_denied(denials(&first));
     for round in 1..=5usize {
-        // Simulate an upgrade by appending zeros to the eBPF object. The object then has a new digest and counts as a
-        // new version, but its programs are unchanged.
+        // Simulate an upgrade by appending zeros to the eBPF object. The object then has a new
+        // digest and counts as a new version, but its programs are unchanged.
         let mut options = fixture.options();
         let mut bytes = options.object.bytes().to_vec();
         bytes.extend(vec![0; round * 8]);

@@ -42,7 +42,8 @@ pub(super) enum Unavailable {
     Open(#[from] OpenError),
 }
 
-/// The eventfd that tells the event-reading thread to stop, and the stream of eBPF events that this thread reads.
+/// The eventfd that tells the event-reading thread to stop, and the stream of eBPF events that this
+/// thread reads.
 #[derive(Debug, Default)]
 pub(super) struct ThreadControl {
     stop_fd: OnceLock<EventFd>,
@@ -61,7 +62,8 @@ impl std::fmt::Debug for EventStream {
 impl ThreadControl {
     pub(super) fn signal(&self) {
         if let Some(stop_fd) = self.stop_fd.get() {
-            // The write fails only if the eventfd's counter is full, in which case the thread wakes anyway.
+            // The write fails only if the eventfd's counter is full, in which case the thread wakes
+            // anyway.
             let _ = stop_fd.write(1);
         }
     }
@@ -121,7 +123,8 @@ fn mark_unavailable(shared: &Shared, reason: Unavailable) {
 fn open(shared: &Shared, running: &RunningContainers) -> Result<Accounting, Unavailable> {
     let settings = shared.settings.as_ref().ok_or(Unavailable::NoCgroupV2)?;
     if let Err(error) = ensure_bpffs(&shared.options.bpffs) {
-        // Log the failure only at debug level. The check below then fails too, with an error that explains the fix.
+        // Log the failure only at debug level. The check below then fails too, with an error that
+        // explains the fix.
         tracing::debug!(%error, "could not mount the BPF file system (bpffs)");
     }
     if !is_bpffs(&shared.options.bpffs) {

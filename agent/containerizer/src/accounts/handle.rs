@@ -33,10 +33,12 @@ pub(super) struct Shared {
     stage: Mutex<Stage>,
     initialized: Condvar,
     pub(super) table: Mutex<AccountTable>,
-    /// Becomes true once the initialization of eBPF accounting has finished, with success or failure.
+    /// Becomes true once the initialization of eBPF accounting has finished, with success or
+    /// failure.
     opened: watch::Sender<bool>,
     pub(super) thread_control: event_thread::ThreadControl,
-    /// Ports of local daemons to deny to all containers. They are collected here until eBPF accounting is initialized.
+    /// Ports of local daemons to deny to all containers. They are collected here until eBPF
+    /// accounting is initialized.
     daemon_ports: Mutex<Vec<u16>>,
 }
 
@@ -109,9 +111,9 @@ impl Accounts {
         Accounts { shared: Arc::new(shared) }
     }
 
-    /// Starts initializing eBPF accounting in the background, and adopts the programs and maps of the agent's
-    /// previous run, if any. `existing` lists the existing containers. Returns immediately; methods that need
-    /// the outcome wait for it.
+    /// Starts initializing eBPF accounting in the background, and adopts the programs and maps of
+    /// the agent's previous run, if any. `existing` lists the existing containers. Returns
+    /// immediately; methods that need the outcome wait for it.
     pub(crate) fn start_init(&self, existing: Vec<(AccountOwner, ContainerCgroup, Grant)>) {
         let mut stage = self.shared.stage.lock();
         match &*stage {
@@ -119,8 +121,9 @@ impl Accounts {
             Stage::Unavailable(reason) => {
                 tracing::warn!("eBPF accounting and enforcement are off: {}", chain(reason));
                 drop(stage);
-                // Detach the eBPF programs of the agent's previous run only if no container exists, so that running
-                // containers keep their restrictions. Otherwise a later start of the agent detaches the programs.
+                // Detach the eBPF programs of the agent's previous run only if no container exists,
+                // so that running containers keep their restrictions. Otherwise a later start of
+                // the agent detaches the programs.
                 if existing.is_empty() {
                     self.discard();
                 } else {
@@ -139,8 +142,8 @@ impl Accounts {
         let mut running = Vec::new();
         let mut table = self.shared.table();
         for (owner, cgroup, grant) in existing {
-            // If the id of the cgroup cannot be read, the cgroup is being removed. Skip the container, which has no
-            // usage left to count.
+            // If the id of the cgroup cannot be read, the cgroup is being removed. Skip the
+            // container, which has no usage left to count.
             if let Ok(cgroup_id) = cgroup_id_of(&cgroup) {
                 table.insert(owner, cgroup_id);
                 running.push((cgroup_id, grant));
@@ -150,7 +153,8 @@ impl Accounts {
         event_thread::start(Arc::clone(&self.shared), running);
     }
 
-    /// Waits until the initialization of eBPF accounting has finished. Returns `None` if accounting is unavailable.
+    /// Waits until the initialization of eBPF accounting has finished. Returns `None` if accounting
+    /// is unavailable.
     fn wait_for_init(&self) -> Option<Arc<Accounting>> {
         let mut stage = self.shared.stage.lock();
         self.shared.initialized.wait_while(&mut stage, |stage| matches!(stage, Stage::Opening));
@@ -161,23 +165,24 @@ impl Accounts {
         self.shared.stage.lock().open()
     }
 
-    /// Denies a daemon's port to all containers, regardless of `--ports-policy`. Has no effect without eBPF.
+    /// Denies a daemon's port to all containers, regardless of `--ports-policy`. Has no effect
+    /// without eBPF.
     pub fn reserve_daemon_port(&self, port: u16) {
         match &*self.shared.stage.lock() {
-            // Remember the port, and deny it when eBPF accounting has been initialized. No container starts before
-            // then.
+            // Remember the port, and deny it when eBPF accounting has been initialized. No
+            // container starts before then.
             Stage::Idle | Stage::Opening => self.shared.daemon_ports.lock().push(port),
             Stage::Open(accounting) => reserve_daemon_ports(accounting, &[port]),
             Stage::Unavailable(_) => {}
         }
     }
 
-    /// Adds a container before any process enters its cgroup, or updates its grant (allowed ports and devices). Waits
-    /// until eBPF accounting has been initialized.
+    /// Adds a container before any process enters its cgroup, or updates its grant (allowed ports
+    /// and devices). Waits until eBPF accounting has been initialized.
     ///
     /// # Errors
-    /// Fails if the grant cannot be enforced; the container must not start then. Missing eBPF support is an error only
-    /// if the grant enforces ports.
+    /// Fails if the grant cannot be enforced; the container must not start then. Missing eBPF
+    /// support is an error only if the grant enforces ports.
     pub(crate) fn admit(
         &self,
         owner: AccountOwner,
@@ -202,10 +207,12 @@ impl Accounts {
 
     /// Removes a container whose last process has exited, and adds its final usage to the totals.
     pub(crate) fn remove(&self, container: &ContainerId) {
-        // Process pending kernel events first: after the removal they could no longer be attributed to the container.
+        // Process pending kernel events first: after the removal they could no longer be attributed
+        // to the container.
         self.shared.drain();
-        // If eBPF accounting is still being initialized, only remove the container from the in-memory table.
-        // Later, `finish_init` deletes the eBPF map entries of all containers that are not in that table.
+        // If eBPF accounting is still being initialized, only remove the container from the
+        // in-memory table. Later, `finish_init` deletes the eBPF map entries of all containers that
+        // are not in that table.
         let stage = self.shared.stage.lock();
         let Some(cgroup_id) = self.shared.table().remove(container) else { return };
         let Some(accounting) = stage.open() else { return };
@@ -225,7 +232,8 @@ impl Accounts {
                 );
             }
             Err(error) => {
-                // Only log the failure. At its next start, the agent deletes the eBPF map entries of ended containers.
+                // Only log the failure. At its next start, the agent deletes the eBPF map entries
+                // of ended containers.
                 let error = chain(&error).to_string();
                 tracing::warn!(error, "could not remove container from eBPF accounting");
             }
@@ -255,19 +263,21 @@ impl Accounts {
         counters.into_iter().filter_map(usage).collect()
     }
 
-    /// Hides the run-queue delays if their measurement is disabled: the maps may hold stale values from an earlier run.
+    /// Hides the run-queue delays if their measurement is disabled: the maps may hold stale values
+    /// from an earlier run.
     fn delays(&self, measured: Delays) -> Delays {
         if self.shared.options.delays { measured } else { Delays::default() }
     }
 
-    /// Returns the port and device accesses that the kernel recently denied to a container, oldest first.
+    /// Returns the port and device accesses that the kernel recently denied to a container, oldest
+    /// first.
     pub fn denials(&self, container: &ContainerId) -> Vec<DeniedAccess> {
         self.shared.drain();
         self.shared.table().denials(container)
     }
 
-    /// Returns the wait status that eBPF reported for a container's first process (its init). This is the fallback if
-    /// init did not save the command's exit status.
+    /// Returns the wait status that eBPF reported for a container's first process (its init). This
+    /// is the fallback if init did not save the command's exit status.
     pub(crate) fn exit_status(&self, container: &ContainerId) -> Option<i32> {
         self.wait_for_init()?;
         self.shared.drain();
@@ -287,17 +297,18 @@ impl Accounts {
         }
     }
 
-    /// Returns whether eBPF enforces device access. Waits until the initialization of eBPF accounting has finished.
+    /// Returns whether eBPF enforces device access. Waits until the initialization of eBPF
+    /// accounting has finished.
     pub(crate) fn guards_devices(&self) -> bool {
         self.wait_for_init();
         self.features().get(&Feature::Devices) == Some(&Status::On)
     }
 
-    /// Returns the resource usage of each container and the total of all containers. Both come from a single read of
-    /// the eBPF maps.
+    /// Returns the resource usage of each container and the total of all containers. Both come from
+    /// a single read of the eBPF maps.
     pub fn usage_snapshot(&self) -> (BTreeMap<ContainerId, Usage>, Totals) {
-        // Read the totals of removed containers before the maps. A container that is removed in between is then missed
-        // once, but never counted twice.
+        // Read the totals of removed containers before the maps. A container that is removed in
+        // between is then missed once, but never counted twice.
         let (removed_usage, removed_containers) = {
             let table = self.shared.table();
             (table.removed_usage, table.removed_containers)
@@ -324,7 +335,8 @@ impl Accounts {
         let _ = opened.wait_for(|opened| *opened).await;
     }
 
-    /// Waits for the initialization, and opens the maps of stable addresses. Returns `None` if the feature is off.
+    /// Waits for the initialization, and opens the maps of stable addresses. Returns `None` if the
+    /// feature is off.
     pub async fn stable_addresses(&self) -> Option<StableAddresses> {
         self.opened().await;
         let accounting = self.if_open()?;
@@ -345,7 +357,8 @@ impl Accounts {
         self.shared.thread_control.signal();
     }
 
-    /// Detaches all programs. Call it when the agent has left the cluster, or when eBPF was disabled.
+    /// Detaches all programs. Call it when the agent has left the cluster, or when eBPF was
+    /// disabled.
     pub(crate) fn discard(&self) {
         let Some(settings) = &self.shared.settings else { return };
         if self.wait_for_init().is_some() {
@@ -375,9 +388,9 @@ impl Shared {
         self.table.lock()
     }
 
-    /// Stops the eBPF programs of the agent's previous run from dropping traffic at offered ports. If this agent runs
-    /// without accounting, new containers get no map entries, so those programs would treat the containers as ended.
-    /// Does nothing if this agent enforces ports too.
+    /// Stops the eBPF programs of the agent's previous run from dropping traffic at offered ports.
+    /// If this agent runs without accounting, new containers get no map entries, so those programs
+    /// would treat the containers as ended. Does nothing if this agent enforces ports too.
     pub(super) fn clear_offered_ports(&self) {
         if let Some(settings) = &self.settings
             && settings.offered_ports.is_empty()
@@ -393,8 +406,9 @@ impl Shared {
         }
     }
 
-    /// Records the outcome of initializing eBPF accounting. Removes the map entries of containers that are not in the
-    /// table: those containers ended while the agent was down, or while accounting was being initialized.
+    /// Records the outcome of initializing eBPF accounting. Removes the map entries of containers
+    /// that are not in the table: those containers ended while the agent was down, or while
+    /// accounting was being initialized.
     pub(super) fn finish_init(&self, outcome: Result<Accounting, Unavailable>) {
         let mut stage = self.stage.lock();
         let mut stale = None;
@@ -415,9 +429,9 @@ impl Shared {
         drop(stage);
         self.initialized.notify_all();
         self.opened.send_replace(true);
-        // Delete the eBPF map entries of ended containers only after waking the waiting launches, because there may be
-        // many entries. A new container cannot collide with such an entry: the key is the cgroup id, which the kernel
-        // never reuses.
+        // Delete the eBPF map entries of ended containers only after waking the waiting launches,
+        // because there may be many entries. A new container cannot collide with such an entry: the
+        // key is the cgroup id, which the kernel never reuses.
         if let Some((accounting, stale_ids)) = stale
             && let Err(error) =
                 stale_ids.and_then(|cgroup_ids| self.remove_stale(&accounting, &cgroup_ids))

@@ -17,15 +17,16 @@ pub struct AccountsOptions {
     pub enabled: bool,
     /// Mount point of the bpffs; mounted if necessary.
     pub bpffs: PathBuf,
-    /// Also record histograms of run-queue delays (the time that a runnable process waits for a CPU).
+    /// Also record histograms of run-queue delays (the time that a runnable process waits for a
+    /// CPU).
     pub delays: bool,
-    /// Maximum number of containers that the eBPF maps can hold. Maps that a previous run of the agent created keep
-    /// their old capacity.
+    /// Maximum number of containers that the eBPF maps can hold. Maps that a previous run of the
+    /// agent created keep their old capacity.
     pub capacity: u32,
     /// The agent's own port, which no task may bind.
     pub agent_port: Option<u16>,
-    /// Ports at which only the container that holds the port receives traffic. Empty unless the port policy is
-    /// `enforce`.
+    /// Ports at which only the container that holds the port receives traffic. Empty unless the
+    /// port policy is `enforce`.
     pub offered_ports: Vec<u16>,
 }
 
@@ -48,22 +49,23 @@ impl AccountsOptions {
         self.bpffs.join("mezzo")
     }
 
-    /// Returns the bpffs directory in which an agent pins its eBPF maps and links. The directory is named after the
-    /// agent's root cgroup `cgroups_root`, which only one agent at a time may use.
+    /// Returns the bpffs directory in which an agent pins its eBPF maps and links. The directory is
+    /// named after the agent's root cgroup `cgroups_root`, which only one agent at a time may use.
     pub fn pins(&self, cgroups_root: &str) -> PathBuf {
-        // File names in a bpffs cannot contain dots or slashes, so escape them. Escape `_` too, so that different roots
-        // never get the same name.
+        // File names in a bpffs cannot contain dots or slashes, so escape them. Escape `_` too, so
+        // that different roots never get the same name.
         let name = cgroups_root.trim_matches('/').replace('_', "__").replace('.', "_d");
         self.agents_dir().join(name.replace('/', "_s"))
     }
 }
 
-/// Maximum time to wait for the lock on the bpffs mount point, which an agent holds while it mounts the bpffs or
-/// replaces an entry. The wait is limited because any local user can take that lock and keep it.
+/// Maximum time to wait for the lock on the bpffs mount point, which an agent holds while it mounts
+/// the bpffs or replaces an entry. The wait is limited because any local user can take that lock
+/// and keep it.
 pub(super) const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Mounts a bpffs on an empty directory unless it is mounted already. Takes a lock, because two agents that mount
-/// concurrently would hide each other's pins.
+/// Mounts a bpffs on an empty directory unless it is mounted already. Takes a lock, because two
+/// agents that mount concurrently would hide each other's pins.
 pub(super) fn ensure_bpffs(bpffs: &Path) -> io::Result<()> {
     if is_bpffs(bpffs) {
         return Ok(());

@@ -1,7 +1,7 @@
 //! Keeps other local users out of the bpffs directory that has the pins of all agents.
 //!
-//! By default, all users may create entries in a bpffs (mode 1777). The agent opens and deletes pins by path, so it
-//! uses this directory only if no other user can change or replace it.
+//! By default, all users may create entries in a bpffs (mode 1777). The agent opens and deletes
+//! pins by path, so it uses this directory only if no other user can change or replace it.
 
 use std::fs::{self, DirBuilder, Permissions};
 use std::io;
@@ -27,8 +27,9 @@ pub(super) fn is_protected(options: &AccountsOptions) -> bool {
         && is_own_directory(&options.agents_dir())
 }
 
-/// Creates the directory for the pins of all agents if it is missing. If another user could control an existing entry
-/// with that name, renames the entry without following or entering it, and creates a new directory.
+/// Creates the directory for the pins of all agents if it is missing. If another user could control
+/// an existing entry with that name, renames the entry without following or entering it, and
+/// creates a new directory.
 pub(super) fn claim(options: &AccountsOptions) -> Result<(), DirectoryError> {
     let (bpffs, agents) = (&options.bpffs, options.agents_dir());
     check_bpffs(bpffs, create_owner_writable)?;
@@ -36,8 +37,8 @@ pub(super) fn claim(options: &AccountsOptions) -> Result<(), DirectoryError> {
     if is_protected(options) {
         return Ok(());
     }
-    // First remove other users' write access to the bpffs. Otherwise another user could recreate the entry right after
-    // the rename below.
+    // First remove other users' write access to the bpffs. Otherwise another user could recreate
+    // the entry right after the rename below.
     let mode = fs::metadata(bpffs)?.mode();
     fs::set_permissions(bpffs, Permissions::from_mode(mode & !SHARED_WRITE))?;
     tracing::warn!(
@@ -45,7 +46,8 @@ pub(super) fn claim(options: &AccountsOptions) -> Result<(), DirectoryError> {
         "removed other users' write access to the BPF file system, because it let them change the \
          files that keep the agent's eBPF programs loaded"
     );
-    // Check again: the first `check_bpffs` may have returned at the world-writable mode, without checking the owner.
+    // Check again: the first `check_bpffs` may have returned at the world-writable mode, without
+    // checking the owner.
     check_bpffs(bpffs, |_| Ok(()))?;
     // The lock keeps this agent from renaming the directory that another agent has just created.
     let _lock = lock_directory(bpffs, LOCK_TIMEOUT)?;
@@ -64,8 +66,8 @@ pub(super) fn claim(options: &AccountsOptions) -> Result<(), DirectoryError> {
     Ok(())
 }
 
-/// Calls `create`, and checks the owners and modes along the path of the bpffs. The rules are those for the agent's
-/// work directory, except that the bpffs itself may be world-writable.
+/// Calls `create`, and checks the owners and modes along the path of the bpffs. The rules are those
+/// for the agent's work directory, except that the bpffs itself may be world-writable.
 pub(super) fn check_bpffs(
     bpffs: &Path,
     create: impl FnOnce(&Path) -> io::Result<()>,
@@ -76,7 +78,8 @@ pub(super) fn check_bpffs(
     }
 }
 
-/// Returns whether `path` is a directory, not a symbolic link, to which only the agent's user may write.
+/// Returns whether `path` is a directory, not a symbolic link, to which only the agent's user may
+/// write.
 fn is_own_directory(path: &Path) -> bool {
     fs::symlink_metadata(path).is_ok_and(|entry| {
         entry.is_dir() && entry.uid() == geteuid().as_raw() && entry.mode() & SHARED_WRITE == 0
@@ -121,8 +124,8 @@ mod tests {
             Host { options: AccountsOptions { bpffs, ..AccountsOptions::default() }, directory }
         }
 
-        /// Runs a shell script in the bpffs as the user `nobody`. In the script, `$0` is the path of the directory
-        /// `victim`. Returns whether the script succeeded.
+        /// Runs a shell script in the bpffs as the user `nobody`. In the script, `$0` is the path
+        /// of the directory `victim`. Returns whether the script succeeded.
         fn attack(&self, script: &str) -> bool {
             let mut shell = Command::new("sh");
             shell.args(["-ec", script]).arg(self.directory.path().join("victim"));

@@ -7,8 +7,8 @@ use mezzo_types::{ContainerId, FrameworkId, TaskId};
 
 use super::DeniedAccess;
 
-/// Maximum number of denied accesses that are kept per container; the oldest is dropped first. This is also the maximum
-/// number of denials that are logged per container per minute.
+/// Maximum number of denied accesses that are kept per container; the oldest is dropped first. This
+/// is also the maximum number of denials that are logged per container per minute.
 const DENIALS_MAX: usize = 16;
 const MINUTE_NS: u64 = 60_000_000_000;
 
@@ -26,8 +26,9 @@ struct Entry {
     owner: AccountOwner,
     cgroup_id: CgroupId,
     denials: VecDeque<DeniedAccess>,
-    /// Number of denied port and device accesses that were logged since `logged_since_ns`; used to rate-limit
-    /// the log. `logged_since_ns` is a `CLOCK_MONOTONIC` time, like the timestamps of eBPF events.
+    /// Number of denied port and device accesses that were logged since `logged_since_ns`; used to
+    /// rate-limit the log. `logged_since_ns` is a `CLOCK_MONOTONIC` time, like the timestamps of
+    /// eBPF events.
     logged: usize,
     logged_since_ns: u64,
     /// Wait status of the container's first process, as reported by the kernel.
@@ -37,7 +38,8 @@ struct Entry {
 /// A kernel event about a container that the agent writes to its log.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum NotableEvent {
-    /// The kernel denied the container access to a port or device. Repeats of a recent denial are not reported.
+    /// The kernel denied the container access to a port or device. Repeats of a recent denial are
+    /// not reported.
     Denied(AccountOwner, DeniedAccess),
     OutOfMemory(AccountOwner),
 }
@@ -49,9 +51,9 @@ pub(super) struct AccountTable {
     /// Total usage of removed containers; `removed_containers` counts them.
     pub(super) removed_usage: Usage,
     pub(super) removed_containers: u64,
-    /// The highest total usage of all containers that was reported so far. While a container is being removed,
-    /// its usage is briefly in neither the eBPF maps nor `removed_usage`. This field keeps the reported counters
-    /// from decreasing during that time.
+    /// The highest total usage of all containers that was reported so far. While a container is
+    /// being removed, its usage is briefly in neither the eBPF maps nor `removed_usage`. This field
+    /// keeps the reported counters from decreasing during that time.
     reported: Usage,
 }
 
@@ -76,8 +78,8 @@ impl AccountTable {
         self.removed_containers += 1;
     }
 
-    /// Returns the total usage to report, given the measured total `sum`. Each counter is raised to the highest value
-    /// reported so far, so that counters never decrease.
+    /// Returns the total usage to report, given the measured total `sum`. Each counter is raised to
+    /// the highest value reported so far, so that counters never decrease.
     pub(super) fn monotonic_total(&mut self, sum: &Usage) -> Usage {
         self.reported = self.reported.max(sum);
         self.reported
@@ -108,9 +110,9 @@ impl AccountTable {
         self.entries.get(container)?.exit_status
     }
 
-    /// Records an eBPF event for its container, and returns the event if it should be logged. A denied port or device
-    /// access is not returned if it repeats a recent denial, or if the container has reached its limit of logged
-    /// denials per minute.
+    /// Records an eBPF event for its container, and returns the event if it should be logged. A
+    /// denied port or device access is not returned if it repeats a recent denial, or if the
+    /// container has reached its limit of logged denials per minute.
     pub(super) fn record(&mut self, event: &Event) -> Option<NotableEvent> {
         let entry = self.entries.get_mut(self.by_cgroup_id.get(&event.task)?)?;
         match event.kind {
@@ -138,9 +140,9 @@ impl AccountTable {
     }
 }
 
-/// Returns whether two denied accesses count as duplicates. Ephemeral ports differ each time, so their numbers are not
-/// compared. Under `PortPolicy::Observe`, port numbers are never compared, because the event does not say whether the
-/// port was ephemeral.
+/// Returns whether two denied accesses count as duplicates. Ephemeral ports differ each time, so
+/// their numbers are not compared. Under `PortPolicy::Observe`, port numbers are never compared,
+/// because the event does not say whether the port was ephemeral.
 fn is_same_denial(first: &EventKind, second: &EventKind) -> bool {
     let without_port = |kind: &EventKind| match *kind {
         EventKind::PortDenied { denial, transport, ipv6, enforced, .. }

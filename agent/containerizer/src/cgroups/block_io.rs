@@ -11,8 +11,8 @@ use super::{CgroupError, Version, files};
 /// Directory with all disks, but not their partitions, which the kernel cannot throttle.
 const DISKS: &str = "/sys/block";
 
-/// Sets the limits for every disk of the machine. Limiting only the disks of the container's directories would miss
-/// file systems such as btrfs, whose device number is not that of a disk.
+/// Sets the limits for every disk of the machine. Limiting only the disks of the container's
+/// directories would miss file systems such as btrfs, whose device number is not that of a disk.
 pub(super) fn set(dir: &Path, version: Version, limits: &IoLimits) -> Result<(), CgroupError> {
     let settings = [
         ("read_bps", "rbps", limits.read_bytes_per_second),

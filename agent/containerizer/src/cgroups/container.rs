@@ -20,19 +20,22 @@ use super::{
     REVOCABLE_SUFFIX, Usage, Version, devices, files, limits, oom, usage,
 };
 
-/// Maximum number of times that SIGKILL is sent to all processes of a cgroup. On cgroup v1, processes can fork while
-/// they are killed one by one; v2 kills them atomically.
+/// Maximum number of times that SIGKILL is sent to all processes of a cgroup. On cgroup v1,
+/// processes can fork while they are killed one by one; v2 kills them atomically.
 const KILL_ROUNDS: usize = 64;
 /// Time to wait for the cgroup to empty before killing again.
 const KILL_ROUND: Duration = Duration::from_millis(500);
-/// Number of processes that are killed in one batch. To guard against pid reuse, a batch opens a pidfd per process and
-/// then rereads the cgroup's process list. Larger batches need more file descriptors; rereading the list for every
-/// single process would take minutes for thousands of processes.
+/// Number of processes that are killed in one batch. To guard against pid reuse, a batch opens a
+/// pidfd per process and then rereads the cgroup's process list. Larger batches need more file
+/// descriptors; rereading the list for every single process would take minutes for thousands of
+/// processes.
 const KILL_BATCH: usize = 128;
-/// Pauses between attempts to remove a cgroup directory, which may stay busy for a moment after its last process left.
+/// Pauses between attempts to remove a cgroup directory, which may stay busy for a moment after its
+/// last process left.
 const REMOVE_PAUSES_MS: [u64; 9] = [0, 1, 1, 2, 4, 8, 16, 64, 256];
 
-/// Handle to the cgroups of one container; cheap to clone. Dropping the handle does not remove the cgroups.
+/// Handle to the cgroups of one container; cheap to clone. Dropping the handle does not remove the
+/// cgroups.
 #[derive(Clone, Debug)]
 pub struct ContainerCgroup {
     id: String,
@@ -50,9 +53,10 @@ impl ContainerCgroup {
         }
     }
 
-    /// Returns the cgroup of a subcontainer, which serves only to find and kill its processes. It has no controllers,
-    /// so cgroup v2 allows it below a cgroup with processes. One hierarchy is enough. The v1 memory hierarchy is the last
-    /// choice, because it would hide the child's out-of-memory kills from this cgroup.
+    /// Returns the cgroup of a subcontainer, which serves only to find and kill its processes. It
+    /// has no controllers, so cgroup v2 allows it below a cgroup with processes. One hierarchy is
+    /// enough. The v1 memory hierarchy is the last choice, because it would hide the child's
+    /// out-of-memory kills from this cgroup.
     pub(super) fn child(&self, id: &str) -> Self {
         let mut inherited = self.cgroup_dirs.to_vec();
         inherited.sort_by_key(|dir| {
@@ -86,7 +90,8 @@ impl ContainerCgroup {
         self.cgroup_dirs.iter().map(|cgroup_dir| cgroup_dir.dir.as_path())
     }
 
-    /// Returns the container's directories by v1 controller, and its directory in the v2 tree as `unified`.
+    /// Returns the container's directories by v1 controller, and its directory in the v2 tree as
+    /// `unified`.
     pub(crate) fn paths_by_controller(&self) -> BTreeMap<String, String> {
         let v1 = self.cgroup_dirs.iter().filter(|cgroup_dir| cgroup_dir.version == Version::V1);
         let v1 = v1.flat_map(|CgroupDir { dir, controllers, .. }| {
@@ -123,8 +128,8 @@ impl ContainerCgroup {
         limits::set_cpu_share(&cgroup_dir.dir, cgroup_dir.version, limits)
     }
 
-    /// Opens the CPU quota file of a new cgroup, and returns it with the value to write when the command starts. If the
-    /// quota were set earlier, it would throttle the setup of the container.
+    /// Opens the CPU quota file of a new cgroup, and returns it with the value to write when the
+    /// command starts. If the quota were set earlier, it would throttle the setup of the container.
     pub fn open_cpu_quota(&self, quota: CpuQuota) -> Result<(OwnedFd, String), CgroupError> {
         let cgroup_dir = self.cgroup_dir(Controller::Cpu)?;
         let (path, value) = limits::cpu_quota(&cgroup_dir.dir, cgroup_dir.version, quota);
@@ -142,7 +147,8 @@ impl ContainerCgroup {
     /// Sets `limits` if they lower the hard limit.
     ///
     /// # Errors
-    /// Returns [`CgroupError::MemoryInUse`] if the kernel cannot reclaim enough. No process is killed then.
+    /// Returns [`CgroupError::MemoryInUse`] if the kernel cannot reclaim enough. No process is
+    /// killed then.
     pub fn shrink_memory(&self, limits: &MemoryLimits) -> Result<(), CgroupError> {
         let CgroupDir { dir, version, .. } = self.cgroup_dir(Controller::Memory)?;
         let current = self.memory_limit()?.unwrap_or(u64::MAX);
@@ -160,7 +166,8 @@ impl ContainerCgroup {
                 self.set_memory(limits).or_else(|error| check_use(wanted).and(Err(error)))
             });
         }
-        // On v2, such a limit would invoke the OOM killer. `memory.high` only reclaims and throttles.
+        // On v2, such a limit would invoke the OOM killer. `memory.high` only reclaims and
+        // throttles.
         let high = dir.join("memory.high");
         let result = lowered.map_or(Ok(()), |wanted| {
             files::write(&high, &wanted.to_string())?;
@@ -192,14 +199,15 @@ impl ContainerCgroup {
         files::read_number(&cgroup_dir.dir.join(file))
     }
 
-    /// Returns the bytes of shared memory that the container has allocated. Such memory can outlive the container.
+    /// Returns the bytes of shared memory that the container has allocated. Such memory can outlive
+    /// the container.
     pub fn shared_memory(&self) -> Result<u64, CgroupError> {
         let cgroup_dir = self.cgroup_dir(Controller::Memory)?;
         usage::shared_memory(&cgroup_dir.dir, cgroup_dir.version)
     }
 
-    /// Returns the bytes of shared memory that all containers of the agent have allocated, including removed
-    /// containers.
+    /// Returns the bytes of shared memory that all containers of the agent have allocated,
+    /// including removed containers.
     pub fn total_shared_memory(&self) -> Result<u64, CgroupError> {
         let CgroupDir { dir, version, .. } = self.cgroup_dir(Controller::Memory)?;
         let parent = dir.parent().unwrap_or(dir).to_string_lossy();
@@ -210,8 +218,8 @@ impl ContainerCgroup {
         Ok(usage::shared_memory(root.as_ref(), *version)? + revocable.unwrap_or(0))
     }
 
-    /// Sets `oom_score_adj` (at most 1000) for all processes. Higher scores are killed first when the machine runs out
-    /// of memory.
+    /// Sets `oom_score_adj` (at most 1000) for all processes. Higher scores are killed first when
+    /// the machine runs out of memory.
     pub fn set_oom_score(&self, score: u32) -> Result<(), CgroupError> {
         oom::set_score(|| self.pids(), score)
     }
@@ -222,15 +230,16 @@ impl ContainerCgroup {
         limits::set_pids(&cgroup_dir.dir, cgroup_dir.version, limit)
     }
 
-    /// Denies all devices except the safe defaults and `allowed`. Call it before any process enters, and only if
-    /// [`Cgroups::guard_devices`] returned true.
+    /// Denies all devices except the safe defaults and `allowed`. Call it before any process
+    /// enters, and only if [`Cgroups::guard_devices`] returned true.
     ///
     /// [`Cgroups::guard_devices`]: super::Cgroups::guard_devices
     pub fn set_devices(&self, allowed: &[Device]) -> Result<(), CgroupError> {
         devices::set(&self.cgroup_dir(Controller::Devices)?.dir, allowed)
     }
 
-    /// Opens `cgroup.procs` of each hierarchy for writing. A process joins the cgroup by writing "0" to every file.
+    /// Opens `cgroup.procs` of each hierarchy for writing. A process joins the cgroup by writing
+    /// "0" to every file.
     pub fn procs_files(&self) -> Result<Vec<OwnedFd>, CgroupError> {
         self.cgroup_dirs
             .iter()
@@ -279,7 +288,8 @@ impl ContainerCgroup {
         }
     }
 
-    /// Returns the CPU time of all processes so far, from a single file. Returns `None` if it is not counted.
+    /// Returns the CPU time of all processes so far, from a single file. Returns `None` if it is
+    /// not counted.
     pub fn cpu_time_ns(&self) -> Option<u64> {
         if let Ok(cpuacct) = self.cgroup_dir(Controller::Cpuacct) {
             return files::read_number(&cpuacct.dir.join("cpuacct.usage")).ok();
@@ -340,8 +350,8 @@ impl ContainerCgroup {
         Ok(pids)
     }
 
-    /// Sends SIGKILL to every process in the cgroup: atomically if `cgroup.kill` exists (Linux 5.14), otherwise one by
-    /// one. Do not start new processes in this cgroup afterwards.
+    /// Sends SIGKILL to every process in the cgroup: atomically if `cgroup.kill` exists (Linux
+    /// 5.14), otherwise one by one. Do not start new processes in this cgroup afterwards.
     pub fn kill(&self) -> Result<(), CgroupError> {
         if let Some(cgroup_dir) = self.unified_dir() {
             let path = cgroup_dir.dir.join("cgroup.kill");
@@ -354,8 +364,8 @@ impl ContainerCgroup {
         self.kill_listed(&self.pids()?)
     }
 
-    /// Kills the processes in the v1 cgroups one by one. On hybrid machines, `cgroup.kill` of v2 misses a process that
-    /// has left the v2 cgroup or has not finished joining all hierarchies.
+    /// Kills the processes in the v1 cgroups one by one. On hybrid machines, `cgroup.kill` of v2
+    /// misses a process that has left the v2 cgroup or has not finished joining all hierarchies.
     fn kill_strays(&self) -> Result<(), CgroupError> {
         let mut pids = self.v1_pids()?;
         pids.sort_unstable();
@@ -378,8 +388,8 @@ impl ContainerCgroup {
         Ok(())
     }
 
-    /// Waits until the cgroup is empty; returns false if `timeout` expires first. Uses `cgroup.events` if the v2
-    /// tree is mounted, and pidfds otherwise.
+    /// Waits until the cgroup is empty; returns false if `timeout` expires first. Uses
+    /// `cgroup.events` if the v2 tree is mounted, and pidfds otherwise.
     pub async fn wait_empty(&self, timeout: Duration) -> Result<bool, CgroupError> {
         match tokio::time::timeout(timeout, self.until_empty()).await {
             Ok(result) => result.map(|()| true),
@@ -408,8 +418,8 @@ impl ContainerCgroup {
                 Err(e) => return Err(watch_error(e)),
             }
         }
-        // Wait for the remaining processes one at a time, by pidfd. `cgroup.events` exists only on cgroup v2, so it
-        // misses processes that are only in v1 cgroups.
+        // Wait for the remaining processes one at a time, by pidfd. `cgroup.events` exists only on
+        // cgroup v2, so it misses processes that are only in v1 cgroups.
         loop {
             let pids = match self.unified_dir() {
                 Some(_) => self.v1_pids()?,
@@ -445,8 +455,9 @@ impl ContainerCgroup {
             let mut last_error = None;
             for pause in REMOVE_PAUSES_MS {
                 if pause > 0 {
-                    // The previous attempt failed with EBUSY. Wait until the cgroup has no processes. Then pause,
-                    // because the directory can stay busy a little longer, and cgroup v1 has no notification for that.
+                    // The previous attempt failed with EBUSY. Wait until the cgroup has no
+                    // processes. Then pause, because the directory can stay busy a little longer,
+                    // and cgroup v1 has no notification for that.
                     self.wait_empty(KILL_ROUND).await?;
                     tokio::time::sleep(Duration::from_millis(pause)).await;
                 }
@@ -468,15 +479,15 @@ impl ContainerCgroup {
         Ok(())
     }
 
-    /// Kills all processes, waits until the cgroup is empty, and removes it. Gives up after about half a minute, which
-    /// happens only if a process is stuck in the kernel. Safe to retry.
+    /// Kills all processes, waits until the cgroup is empty, and removes it. Gives up after about
+    /// half a minute, which happens only if a process is stuck in the kernel. Safe to retry.
     pub async fn destroy(&self) -> Result<(), CgroupError> {
         self.kill_and_wait().await?;
         self.remove().await
     }
 
-    /// Kills all processes and waits until the cgroup is empty. Unlike [`destroy`](Self::destroy), does not remove the
-    /// cgroup.
+    /// Kills all processes and waits until the cgroup is empty. Unlike [`destroy`](Self::destroy),
+    /// does not remove the cgroup.
     pub async fn kill_and_wait(&self) -> Result<(), CgroupError> {
         let start = Instant::now();
         for _ in 0..KILL_ROUNDS {
@@ -496,15 +507,15 @@ impl ContainerCgroup {
     }
 }
 
-/// Opens a pidfd for each process in `pids` that is still in the cgroup. `members` must return the cgroup's current
-/// pids, sorted. It is called after the pidfds are open, to filter out pids that an unrelated process has reused in the
-/// meantime.
+/// Opens a pidfd for each process in `pids` that is still in the cgroup. `members` must return the
+/// cgroup's current pids, sorted. It is called after the pidfds are open, to filter out pids that
+/// an unrelated process has reused in the meantime.
 pub(super) fn open_members(
     pids: &[i32],
     members: impl FnOnce() -> Result<Vec<i32>, CgroupError>,
 ) -> Result<Vec<PidFd>, CgroupError> {
-    // Keep one file descriptor in reserve while the pidfds are opened. The pidfds may use up all other descriptors, and
-    // `members` needs a descriptor to read the cgroup's process list.
+    // Keep one file descriptor in reserve while the pidfds are opened. The pidfds may use up all
+    // other descriptors, and `members` needs a descriptor to read the cgroup's process list.
     let reserved = File::open("/dev/null");
     let pidfds =
         Vec::from_iter(pids.iter().filter_map(|pid| Some((*pid, PidFd::open(*pid).ok()?))));
@@ -514,7 +525,8 @@ pub(super) fn open_members(
     Ok(pidfds.into_iter().filter_map(is_member).collect())
 }
 
-/// Returns whether the error means that the cgroup was removed, before the call (ENOENT) or during it (ENODEV).
+/// Returns whether the error means that the cgroup was removed, before the call (ENOENT) or during
+/// it (ENODEV).
 fn is_removed(e: &io::Error) -> bool {
     e.kind() == io::ErrorKind::NotFound || e.raw_os_error() == Some(libc::ENODEV)
 }
@@ -550,8 +562,8 @@ fn remove_tree(dir: &Path) -> io::Result<()> {
 }
 
 fn children(dir: &Path) -> io::Result<Vec<PathBuf>> {
-    // A directory has two links plus one per subdirectory. Few containers have child cgroups, and this check is much
-    // cheaper than listing the dozens of control files.
+    // A directory has two links plus one per subdirectory. Few containers have child cgroups, and
+    // this check is much cheaper than listing the dozens of control files.
     if fs::metadata(dir).is_ok_and(|metadata| metadata.nlink() == 2) {
         return Ok(Vec::new());
     }

@@ -1,4 +1,5 @@
-//! Device access control with the v1 devices controller. This is the fallback for eBPF; v2 has no such controller.
+//! Device access control with the v1 devices controller. This is the fallback for eBPF; v2 has no
+//! such controller.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -7,8 +8,9 @@ use mezzo_agent_accounting::{Access, Device, DeviceKind, SAFE_DEVICES};
 
 use super::{CgroupError, files};
 
-/// Restricts the cgroup `dir` to `SAFE_DEVICES` and `devices`, then verifies the result in `devices.list`. If the rules
-/// have to change, all devices are denied for a moment. Such a change fails if the cgroup has child cgroups.
+/// Restricts the cgroup `dir` to `SAFE_DEVICES` and `devices`, then verifies the result in
+/// `devices.list`. If the rules have to change, all devices are denied for a moment. Such a change
+/// fails if the cgroup has child cgroups.
 pub(super) fn set(dir: &Path, devices: &[Device]) -> Result<(), CgroupError> {
     let mut wanted = rules(devices);
     wanted.sort_unstable();

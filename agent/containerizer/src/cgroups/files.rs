@@ -27,8 +27,8 @@ pub(super) fn reread(file: &mut File) -> io::Result<String> {
     read_to_end(file)
 }
 
-/// Reads a control file with fewer system calls than [`fs::read_to_string`]. That function asks for the file's size,
-/// which is always 0 for a control file, and then reads in small steps.
+/// Reads a control file with fewer system calls than [`fs::read_to_string`]. That function asks for
+/// the file's size, which is always 0 for a control file, and then reads in small steps.
 fn read_to_end(file: &File) -> io::Result<String> {
     let mut text = String::with_capacity(READ_BUFFER_BYTES);
     // `take` hides that the reader is a file, so that the size is not requested.

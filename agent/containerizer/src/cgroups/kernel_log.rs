@@ -18,8 +18,9 @@ pub struct OomVictim {
 /// Maximum size of a `/dev/kmsg` record.
 const RECORD_BYTES: usize = 8192;
 
-/// Returns the process that the out-of-memory killer killed most recently in the cgroup `name`. `None` does not rule
-/// out a kill: the kernel log is limited in size and rate, and may be unreadable.
+/// Returns the process that the out-of-memory killer killed most recently in the cgroup `name`.
+/// `None` does not rule out a kill: the kernel log is limited in size and rate, and may be
+/// unreadable.
 pub(super) fn victim_in(name: &str) -> Option<OomVictim> {
     let mut log =
         fs::OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK).open("/dev/kmsg").ok()?;
@@ -32,7 +33,8 @@ pub(super) fn victim_in(name: &str) -> Option<OomVictim> {
                 let line = String::from_utf8_lossy(&record[..length]);
                 newest = parse(&line, name).or(newest);
             }
-            // The kernel overwrote unread records. The next read continues with the oldest remaining record.
+            // The kernel overwrote unread records. The next read continues with the oldest
+            // remaining record.
             Err(e) if e.raw_os_error() == Some(libc::EPIPE) => {}
             Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
             Err(_) => return newest,

@@ -1,7 +1,8 @@
 //! Writes container limits. The values match Mesos.
 //!
-//! The hard memory limit is read back, because the kernel rounds and caps it silently. So is a changed CPU quota, which
-//! `cgroups-rs` sets in several steps. For the other values, a successful write is enough.
+//! The hard memory limit is read back, because the kernel rounds and caps it silently. So is a
+//! changed CPU quota, which `cgroups-rs` sets in several steps. For the other values, a successful
+//! write is enough.
 
 use std::error::Error;
 use std::io;
@@ -23,11 +24,11 @@ pub const MIN_CPU_SHARES: u64 = 2;
 /// Minimum memory limit, as in Mesos; below it not even a shell starts.
 pub const MIN_MEMORY_BYTES: u64 = 32 * 1024 * 1024;
 
-/// A limit at or above this value counts as "unlimited". Cgroup v1 reports "unlimited" as a number: the largest
-/// possible multiple of the page size.
+/// A limit at or above this value counts as "unlimited". Cgroup v1 reports "unlimited" as a number:
+/// the largest possible multiple of the page size.
 const UNLIMITED_THRESHOLD: u64 = 1 << 62;
-/// Largest page size of any supported machine, used as the tolerance when a memory limit is read back. The kernel
-/// rounds limits down to whole pages.
+/// Largest page size of any supported machine, used as the tolerance when a memory limit is read
+/// back. The kernel rounds limits down to whole pages.
 const LARGEST_PAGE: u64 = 64 * 1024;
 
 /// A hard CPU limit: `quota_us` in each `period_us`.
@@ -47,7 +48,8 @@ pub struct CpuLimits {
 }
 
 impl CpuLimits {
-    /// Derives shares from `request_millis` and the quota from `limit_millis`, both in thousandths of a CPU.
+    /// Derives shares from `request_millis` and the quota from `limit_millis`, both in thousandths
+    /// of a CPU.
     pub fn from_millis(request_millis: u64, limit_millis: Option<u64>) -> Self {
         CpuLimits {
             shares: (request_millis.saturating_mul(1024) / 1000).max(MIN_CPU_SHARES),
@@ -62,11 +64,11 @@ impl CpuLimits {
 /// Memory limits, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemoryLimits {
-    /// The container's memory request. Under memory pressure, v2 protects this amount from reclaim (`memory.low`), and
-    /// v1 reclaims memory above this amount first (soft limit).
+    /// The container's memory request. Under memory pressure, v2 protects this amount from reclaim
+    /// (`memory.low`), and v1 reclaims memory above this amount first (soft limit).
     pub soft_bytes: u64,
-    /// Limit on memory plus swap, enforced by the OOM killer; `None` if unlimited. On v1, TCP buffers are counted
-    /// separately and get a limit of the same size.
+    /// Limit on memory plus swap, enforced by the OOM killer; `None` if unlimited. On v1, TCP
+    /// buffers are counted separately and get a limit of the same size.
     pub hard_bytes: Option<u64>,
 }
 
@@ -89,11 +91,13 @@ pub(super) fn set_cpu_share(
     files::write(&dir.join(file), &share.to_string())
 }
 
-/// Returns the path of the CPU quota file of the new cgroup `dir`, and the text to write to that file.
+/// Returns the path of the CPU quota file of the new cgroup `dir`, and the text to write to that
+/// file.
 pub(super) fn cpu_quota(dir: &Path, version: Version, quota: CpuQuota) -> (PathBuf, String) {
     let CpuQuota { quota_us, period_us } = quota;
     match version {
-        // The period need not be written: the kernel's default for a new cgroup equals `CPU_PERIOD_US`.
+        // The period need not be written: the kernel's default for a new cgroup equals
+        // `CPU_PERIOD_US`.
         Version::V1 => (dir.join("cpu.cfs_quota_us"), quota_us.to_string()),
         Version::V2 => (dir.join("cpu.max"), format!("{quota_us} {period_us}")),
     }
@@ -153,8 +157,8 @@ pub(super) fn set_memory(
     };
     match version {
         Version::V1 => {
-            // The kernel rejects a limit on memory plus swap that is below the memory limit. So write the combined
-            // limit first when raising the limits, and last when lowering them.
+            // The kernel rejects a limit on memory plus swap that is below the memory limit. So
+            // write the combined limit first when raising the limits, and last when lowering them.
             let set_memsw = || limit_swap(&dir.join("memory.memsw.limit_in_bytes"), hard);
             let is_raising =
                 limits.hard_bytes.unwrap_or(u64::MAX) > files::read_number(&hard_path)?;
@@ -169,8 +173,8 @@ pub(super) fn set_memory(
         }
         Version::V2 => {
             set_hard()?;
-            // Cgroup v2 has no combined limit for memory plus swap. Disable swap, so that the container cannot exceed
-            // its memory limit by swapping.
+            // Cgroup v2 has no combined limit for memory plus swap. Disable swap, so that the
+            // container cannot exceed its memory limit by swapping.
             if limits.hard_bytes.is_some() {
                 limit_swap(&dir.join("memory.swap.max"), 0)?;
             }
@@ -187,16 +191,16 @@ fn limit_swap(path: &Path, bytes: i64) -> Result<(), CgroupError> {
     }
 }
 
-/// Limits the buffers of TCP sockets, which v1 does not count as memory of the container. Near the limit connections
-/// become slower, but no process is killed. The kernel counts only sockets that were opened after the limit was first
-/// set.
+/// Limits the buffers of TCP sockets, which v1 does not count as memory of the container. Near the
+/// limit connections become slower, but no process is killed. The kernel counts only sockets that
+/// were opened after the limit was first set.
 fn limit_tcp(dir: &Path, bytes: i64) -> Result<(), CgroupError> {
     let path = dir.join("memory.kmem.tcp.limit_in_bytes");
     match files::write_io(&path, &bytes.to_string()) {
         // The kernel was built without TCP memory accounting.
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        // The container's TCP buffers already exceed the new limit. Keep the old limit, so that a running container
-        // does not fail.
+        // The container's TCP buffers already exceed the new limit. Keep the old limit, so that a
+        // running container does not fail.
         Err(error) if error.kind() == io::ErrorKind::ResourceBusy => Ok(()),
         result => result.map_err(|error| write_error(&path, bytes, error)),
     }
@@ -215,12 +219,12 @@ pub(super) fn set_pids(
     pids.set_pid_max(value).map_err(|e| write_error(&path, value.to_string(), e))
 }
 
-/// Share of the machine's process limit, in eighths, that all containers together may use. The rest is left to the
-/// system, so that an administrator can still log in and kill the tasks.
+/// Share of the machine's process limit, in eighths, that all containers together may use. The rest
+/// is left to the system, so that an administrator can still log in and kill the tasks.
 const TASKS_EIGHTHS: u64 = 7;
 
-/// Returns the limit on the processes and threads of all containers together. It is a fraction of the smaller of the
-/// sysctls `kernel.pid_max` and `kernel.threads-max`.
+/// Returns the limit on the processes and threads of all containers together. It is a fraction of
+/// the smaller of the sysctls `kernel.pid_max` and `kernel.threads-max`.
 pub(super) fn total_pids_limit(pid_max: u64, threads_max: u64) -> u64 {
     (pid_max.min(threads_max) / 8 * TASKS_EIGHTHS).max(1)
 }

@@ -119,8 +119,8 @@ impl CgroupMounts {
         Self::parse(&table, &read(Path::new("/proc/self/cgroup"))?, read)
     }
 
-    /// Parses the contents of `/proc/self/mountinfo` and `/proc/self/cgroup`. `read` returns the content of a
-    /// file; it is called for `cgroup.controllers` of the v2 mount.
+    /// Parses the contents of `/proc/self/mountinfo` and `/proc/self/cgroup`. `read` returns the
+    /// content of a file; it is called for `cgroup.controllers` of the v2 mount.
     pub fn parse(
         mountinfo: &[u8],
         cgroup: &str,
@@ -181,19 +181,21 @@ impl CgroupMounts {
         }
     }
 
-    /// The v2 tree, wherever it is mounted (`/sys/fs/cgroup`, or `/sys/fs/cgroup/unified` on hybrid machines).
+    /// The v2 tree, wherever it is mounted (`/sys/fs/cgroup`, or `/sys/fs/cgroup/unified` on hybrid
+    /// machines).
     pub fn unified(&self) -> Option<&Hierarchy> {
         self.hierarchies.iter().find(|h| h.version == Version::V2)
     }
 
-    /// Returns the controllers that provide the `needed` controllers on this machine. Fails if a controller is missing.
+    /// Returns the controllers that provide the `needed` controllers on this machine. Fails if a
+    /// controller is missing.
     pub fn require(&self, needed: &[Controller]) -> Result<BTreeSet<Controller>, CgroupError> {
         let mut needed: BTreeSet<Controller> = needed.iter().copied().collect();
         if let Some(cpu) = self.hierarchy_of(Controller::Cpu)
             && needed.contains(&Controller::Cpu)
         {
-            // v1 has separate controllers for limiting CPU time (`cpu`) and for counting it (`cpuacct`); v2 has one for
-            // both.
+            // v1 has separate controllers for limiting CPU time (`cpu`) and for counting it
+            // (`cpuacct`); v2 has one for both.
             match cpu.version {
                 Version::V1 => needed.insert(Controller::Cpuacct),
                 Version::V2 => needed.remove(&Controller::Cpuacct),
@@ -213,7 +215,8 @@ impl CgroupMounts {
     }
 }
 
-/// Parses lines of `/proc/self/cgroup`, such as `4:cpu,cpuacct:/path` and `0::/path`, into controller names and path.
+/// Parses lines of `/proc/self/cgroup`, such as `4:cpu,cpuacct:/path` and `0::/path`, into
+/// controller names and path.
 fn own_paths(cgroup: &str) -> Vec<(&str, &str)> {
     cgroup
         .lines()

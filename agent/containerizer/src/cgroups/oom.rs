@@ -1,8 +1,9 @@
 //! Detects out-of-memory kills through the kernel's notifications.
 //!
-//! Cgroup v2 signals `POLLPRI` on `memory.events` after each kill. Cgroup v1 signals an eventfd when memory has run
-//! out, *before* it kills, so the kill counter is then polled until it increases. The counters of failed allocations
-//! (`failcnt`) are not used: they stay 0 when memory and swap share one limit.
+//! Cgroup v2 signals `POLLPRI` on `memory.events` after each kill. Cgroup v1 signals an eventfd
+//! when memory has run out, *before* it kills, so the kill counter is then polled until it
+//! increases. The counters of failed allocations (`failcnt`) are not used: they stay 0 when memory
+//! and swap share one limit.
 
 use std::fmt;
 use std::fs::File;
@@ -18,8 +19,8 @@ use tokio::io::unix::AsyncFd;
 
 use super::{CgroupError, OomVictim, Version, files, kernel_log};
 
-/// Delays between reads of the v1 kill counter after an event. The kill follows within microseconds, unless the kernel
-/// first writes a long report to a slow console.
+/// Delays between reads of the v1 kill counter after an event. The kill follows within
+/// microseconds, unless the kernel first writes a long report to a slow console.
 const V1_POLL_DELAYS_MS: [u64; 14] = [0, 1, 1, 2, 2, 5, 5, 10, 20, 50, 100, 200, 500, 1000];
 
 /// Watches one container for out-of-memory kills.
@@ -36,8 +37,8 @@ enum Source {
 }
 
 impl OomWatch {
-    /// Starts watching the memory cgroup `dir` for out-of-memory kills. Kills from before this call are reported too.
-    /// Needs a tokio runtime.
+    /// Starts watching the memory cgroup `dir` for out-of-memory kills. Kills from before this call
+    /// are reported too. Needs a tokio runtime.
     pub(super) fn open(dir: &Path, version: Version) -> Result<Self, CgroupError> {
         let source = match version {
             Version::V1 => {
@@ -67,8 +68,8 @@ impl OomWatch {
         Ok(OomWatch { source, seen_kills: 0 })
     }
 
-    /// Waits for a new kill and returns the total number of kills. Fails when the cgroup is removed. Cancel-safe,
-    /// because the kernel keeps the count.
+    /// Waits for a new kill and returns the total number of kills. Fails when the cgroup is
+    /// removed. Cancel-safe, because the kernel keeps the count.
     pub async fn next(&mut self) -> Result<u64, CgroupError> {
         loop {
             match &mut self.source {
@@ -79,9 +80,9 @@ impl OomWatch {
                             self.seen_kills = kills;
                             return Ok(kills);
                         }
-                        // Cgroup v1 signals the eventfd before it kills, so the kill counter may lag. If the eventfd
-                        // was signalled, reread the counter after each pause. Otherwise stop polling and wait for the
-                        // eventfd.
+                        // Cgroup v1 signals the eventfd before it kills, so the kill counter may
+                        // lag. If the eventfd was signalled, reread the counter after each pause.
+                        // Otherwise stop polling and wait for the eventfd.
                         let mut count = [0; 8];
                         let pending = event.get_mut().read(&mut count).is_ok();
                         if pause == 0 && !pending {
@@ -112,8 +113,8 @@ impl OomWatch {
     }
 }
 
-/// Sets `/proc/PID/oom_score_adj` for all processes that `pids` lists. Takes several rounds, because a child that is
-/// forked meanwhile may inherit the old score.
+/// Sets `/proc/PID/oom_score_adj` for all processes that `pids` lists. Takes several rounds,
+/// because a child that is forked meanwhile may inherit the old score.
 pub(super) fn set_score(
     pids: impl Fn() -> Result<Vec<i32>, CgroupError>,
     score: u32,
@@ -156,7 +157,8 @@ pub(super) fn kills(dir: &Path, version: Version) -> Result<u64, CgroupError> {
     Ok(files::keyed_value(&files::read(&dir.join(file))?, "oom_kill"))
 }
 
-/// Details of an out-of-memory kill. The `Display` text becomes the message of the task's final status update.
+/// Details of an out-of-memory kill. The `Display` text becomes the message of the task's final
+/// status update.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OomReport {
     /// `None` if the container had no limit and the machine ran out of memory.
@@ -164,7 +166,8 @@ pub struct OomReport {
     pub peak_bytes: u64,
     pub kills: u64,
     pub victim: Option<OomVictim>,
-    /// The non-zero entries of `memory.stat`. On v1, these are the totals that include child cgroups.
+    /// The non-zero entries of `memory.stat`. On v1, these are the totals that include child
+    /// cgroups.
     pub statistics: Vec<(String, u64)>,
 }
 
@@ -192,8 +195,8 @@ impl OomReport {
         Ok(OomReport {
             // cgroup v1 shows a missing limit as a number near 2^63.
             limit_bytes: (limit_bytes < 1 << 62).then_some(limit_bytes),
-            // Before Linux 5.19, cgroup v2 does not record the peak usage. Use the limit as the peak then, because the
-            // usage reached the limit when the kill happened.
+            // Before Linux 5.19, cgroup v2 does not record the peak usage. Use the limit as the
+            // peak then, because the usage reached the limit when the kill happened.
             peak_bytes: peak.unwrap_or(usage_bytes.max(limit_bytes)),
             kills: kills(dir, version)?,
             victim: kernel_log::victim_in(name),

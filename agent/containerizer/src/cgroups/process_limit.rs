@@ -1,20 +1,21 @@
 //! Detects that the shared limit, the process limit of all containers together, has been reached.
 //!
-//! The kernel counts the forks that a limit refuses, so a limit that was reached only briefly leaves a trace. The
-//! cgroup that counts a refused fork depends on the kernel:
+//! The kernel counts the forks that a limit refuses, so a limit that was reached only briefly
+//! leaves a trace. The cgroup that counts a refused fork depends on the kernel:
 //!
 //! | kernel | counter |
 //! |---|---|
 //! | cgroup v2 since Linux 6.11 | `pids.events` and `pids.events.local` of the cgroup whose limit was reached |
 //! | cgroup v1, older cgroup v2 | `pids.events` of the cgroup of the forking process, whichever limit was reached |
 //!
-//! With cgroup v1 and older cgroup v2, a container's counter thus does not say whether the container's own limit or the
-//! shared limit refused the fork. If the counter has risen and both limits have room again, the agent reads
-//! `pids.peak`. If the container has never reached its own limit, the agent blames the shared limit.
+//! With cgroup v1 and older cgroup v2, a container's counter thus does not say whether the
+//! container's own limit or the shared limit refused the fork. If the counter has risen and both
+//! limits have room again, the agent reads `pids.peak`. If the container has never reached its own
+//! limit, the agent blames the shared limit.
 //!
-//! The agent reads the counters only before the first probe of a health check and after each failed probe. It ignores a
-//! failed probe if the shared limit has refused a fork since the previous reading, even long ago. Such an old refusal
-//! delays the kill of an unhealthy task by one probe.
+//! The agent reads the counters only before the first probe of a health check and after each failed
+//! probe. It ignores a failed probe if the shared limit has refused a fork since the previous
+//! reading, even long ago. Such an old refusal delays the kill of an unhealthy task by one probe.
 
 use std::io;
 use std::path::Path;
@@ -23,8 +24,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use super::tree::LAUNCHER;
 use super::{CgroupError, ContainerCgroup, Controller, files};
 
-/// Number of free process ids at which a cgroup still counts as full. This margin is needed because the processes of a
-/// check command (`mezzo-check`, a shell and a short pipeline) have freed their ids when the agent reads the cgroup.
+/// Number of free process ids at which a cgroup still counts as full. This margin is needed because
+/// the processes of a check command (`mezzo-check`, a shell and a short pipeline) have freed their
+/// ids when the agent reads the cgroup.
 const FULL_MARGIN: u64 = 4;
 
 /// Counts of refused forks, as of the previous reading for one container.
@@ -35,8 +37,8 @@ pub(crate) struct RefusedForks {
 }
 
 impl RefusedForks {
-    /// Returns whether the shared limit, and not the container's own limit, prevents forks now or has refused a fork
-    /// since the previous call.
+    /// Returns whether the shared limit, and not the container's own limit, prevents forks now or
+    /// has refused a fork since the previous call.
     pub(crate) fn has_hit_shared_limit(
         &self,
         cgroup: &ContainerCgroup,
@@ -60,8 +62,8 @@ impl RefusedForks {
             return Ok(true);
         }
         if has_own_risen {
-            // `pids.peak` came with Linux 6.1. Without that file, ignore the container's counter. Otherwise a task that
-            // keeps hitting its own limit would never fail its health check.
+            // `pids.peak` came with Linux 6.1. Without that file, ignore the container's counter.
+            // Otherwise a task that keeps hitting its own limit would never fail its health check.
             let peak = zero_if_missing(files::read_number(&dir.join("pids.peak")))?;
             if peak > 0 {
                 return Ok(peak < files::read_number(&dir.join("pids.max"))?);
@@ -94,8 +96,8 @@ mod tests {
 
     use super::*;
 
-    /// Creates cgroups that are far below their process limits, and overwrites the files in `changes`. Then checks
-    /// twice whether the process ids have run out, and returns both results.
+    /// Creates cgroups that are far below their process limits, and overwrites the files in
+    /// `changes`. Then checks twice whether the process ids have run out, and returns both results.
     fn readings(changes: &[(&str, &str)]) -> [bool; 2] {
         let root = tempfile::tempdir().unwrap();
         for name in ["c", LAUNCHER] {
@@ -129,7 +131,8 @@ mod tests {
         assert_eq!(readings(&own_limit_hit), [false, false]);
         // A peak of 0 stands for a kernel without `pids.peak`.
         assert_eq!(readings(&[("c/pids.events", "max 1"), ("c/pids.peak", "0")]), [false, false]);
-        // The root's `pids.events` is ignored, because it also counts forks refused by other containers' own limits.
+        // The root's `pids.events` is ignored, because it also counts forks refused by other
+        // containers' own limits.
         assert_eq!(readings(&[("pids.events", "max 1")]), [false, false]);
     }
 }

@@ -1,8 +1,9 @@
 //! The root cgroup of revocable containers, which get only the CPU time that nothing else wants.
 //!
-//! The root is a sibling of the agent's root. Below the agent's root, revocable containers would use up that root's
-//! share of the CPU, and so delay the regular containers. The root exists in the hierarchy of the CPU controller and in
-//! the v2 tree; in the other hierarchies, revocable containers are below the agent's root.
+//! The root is a sibling of the agent's root. Below the agent's root, revocable containers would
+//! use up that root's share of the CPU, and so delay the regular containers. The root exists in the
+//! hierarchy of the CPU controller and in the v2 tree; in the other hierarchies, revocable
+//! containers are below the agent's root.
 
 use std::path::Path;
 use std::time::Duration;
@@ -18,8 +19,8 @@ use super::{
 /// The name of the root is the name of the agent's root with this suffix.
 pub const REVOCABLE_SUFFIX: &str = "-revocable";
 
-/// Maximum time for which one kill gives the revocable containers a normal priority. Most kills take milliseconds, but
-/// freeing many gigabytes takes seconds of CPU time.
+/// Maximum time for which one kill gives the revocable containers a normal priority. Most kills
+/// take milliseconds, but freeing many gigabytes takes seconds of CPU time.
 const BOOST_MAX: Duration = Duration::from_secs(10);
 
 /// CPU request of a container that is being killed, in thousandths. It gives the highest weight.
@@ -61,8 +62,9 @@ impl RevocableRoot {
         }
     }
 
-    /// Runs `kill` with a normal priority for the revocable containers, and with `victim` ahead of the others and
-    /// free of its CPU limit. A process needs CPU time to die, and a regular launch may be waiting for that.
+    /// Runs `kill` with a normal priority for the revocable containers, and with `victim` ahead of
+    /// the others and free of its CPU limit. A process needs CPU time to die, and a regular launch
+    /// may be waiting for that.
     pub(crate) async fn boosted<T>(
         &self,
         victim: &ContainerCgroup,
@@ -118,7 +120,8 @@ impl RevocableRoot {
     }
 
     fn write_throttle(&self, on: bool) -> Result<(), CgroupError> {
-        // Without the v2 tree there is no eBPF, and thus no measurement that could ask for a throttle.
+        // Without the v2 tree there is no eBPF, and thus no measurement that could ask for a
+        // throttle.
         let Some(dir) = self.unified() else { return Ok(()) };
         if self.cpu().is_some_and(|cpu| cpu.version == Version::V2) {
             let quota = if on { MIN_CPU_QUOTA_US.to_string() } else { "max".to_owned() };

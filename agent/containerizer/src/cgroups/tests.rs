@@ -237,14 +237,15 @@ async fn enforces_cpu_quota() {
     group.set_cpu(&CpuLimits::from_millis(200, Some(200))).expect("cpu");
     let mut child = spawn_in_cgroup(&group, "echo up; while :; do :; done");
     assert_eq!(child.first_line(), "up\n");
-    // Measure time in elapsed CPU quota periods instead of wall-clock time, so that the result does not depend on the
-    // machine's load.
+    // Measure time in elapsed CPU quota periods instead of wall-clock time, so that the result does
+    // not depend on the machine's load.
     let cpu = || group.usage().expect("usage").cpu.expect("usage should be counted");
     let begin = cpu();
     let deadline = Instant::now() + Duration::from_secs(60);
     let end = loop {
         let now = cpu();
-        // On a busy machine the process may get too little CPU time to be throttled in the first periods.
+        // On a busy machine the process may get too little CPU time to be throttled in the first
+        // periods.
         let throttled = now.throttled_periods > begin.throttled_periods;
         if (now.periods >= begin.periods + 15 && throttled) || Instant::now() > deadline {
             break now;
@@ -300,15 +301,16 @@ async fn enforces_pids_limit() {
         &group,
         "n=0; while [ $n -lt 50 ]; do sleep 1000 & n=$((n+1)); done 2>/dev/null; echo not reached",
     );
-    // The shell exits when the process limit makes a fork fail. The `sleep` processes that it has started keep running.
+    // The shell exits when the process limit makes a fork fail. The `sleep` processes that it has
+    // started keep running.
     child.wait();
     let usage = group.usage().expect("usage");
     assert!(usage.pids.is_some_and(|pids| (1..=5).contains(&pids)), "{usage:?}");
     group.destroy().await.expect("destroy");
 }
 
-/// Regression test: eight containers, each within its default process limit, together used up all process ids of a
-/// machine.
+/// Regression test: eight containers, each within its default process limit, together used up all
+/// process ids of a machine.
 #[test]
 fn total_pids_limit_is_below_the_kernel_limit() {
     assert_eq!(limits::total_pids_limit(32_768, 192_690), 28_672);
@@ -338,7 +340,8 @@ print('sent', flush=True)
 input()
 ";
 
-/// Regression test: a container limited to 32 MB held hundreds of megabytes of kernel memory in TCP buffers.
+/// Regression test: a container limited to 32 MB held hundreds of megabytes of kernel memory in TCP
+/// buffers.
 #[tokio::test]
 async fn limits_the_buffers_of_tcp_sockets() {
     let root = Root::new();
@@ -357,7 +360,8 @@ async fn limits_the_buffers_of_tcp_sockets() {
         return assert!(used < 64 << 20, "{used} bytes");
     }
     assert_eq!(line, "sent\n");
-    // The upper bound is generous: the kernel allows each connection a few pages even beyond the limit.
+    // The upper bound is generous: the kernel allows each connection a few pages even beyond the
+    // limit.
     assert!((1 << 20..64 << 20).contains(&used), "{used} bytes");
 }
 
@@ -391,8 +395,9 @@ async fn v1_controller_restricts_devices() {
         let device = makedev(195, minor);
         mknod(&directory.path().join(name), SFlag::S_IFCHR, mode, device).expect("a node");
     }
-    // The script opens both nodes from a child cgroup, where the device rules must apply too. No driver serves these
-    // devices, so opening the allowed node fails with ENXIO, and opening the denied node fails with EPERM.
+    // The script opens both nodes from a child cgroup, where the device rules must apply too. No
+    // driver serves these devices, so opening the allowed node fails with ENXIO, and opening the
+    // denied node fails with EPERM.
     let script = format!(
         "cd {}; mkdir {deeper}; echo 0 > {deeper}/cgroup.procs; : < /dev/null; \
          for node in mine other; do (: < $node) 2>&1 | sed 's/.*: //'; done | tr '\\n' ','; echo",
@@ -409,8 +414,8 @@ async fn v1_controller_restricts_devices() {
     assert_eq!(line, "No such device or address,Operation not permitted,\n");
     child.wait();
     group.destroy().await.expect("destroy");
-    // After a restart, the agent finds the cgroups that its previous run created in the devices hierarchy, even if it
-    // no longer asks for that controller.
+    // After a restart, the agent finds the cgroups that its previous run created in the devices
+    // hierarchy, even if it no longer asks for that controller.
     let name = format!("{}-next", root.name);
     let first = Cgroups::open(&root.cgroup_mounts, &name, &ALL).expect("root");
     assert!(first.guard_devices().expect("devices should be guarded"));
@@ -430,8 +435,8 @@ async fn root_is_exclusive_and_rejects_unsafe_names() {
     let root = Root::new();
     let second = Cgroups::open(&root.cgroup_mounts, &root.name, &ALL).expect_err("in use");
     let CgroupError::RootInUse { path } = second else { panic!("{second}") };
-    // Other users must not be able to open the agent's root cgroup directory. Otherwise a task could lock the directory
-    // after the agent exits, and so keep the agent from restarting.
+    // Other users must not be able to open the agent's root cgroup directory. Otherwise a task
+    // could lock the directory after the agent exits, and so keep the agent from restarting.
     let mode =
         std::os::unix::fs::MetadataExt::mode(&path.metadata().expect("the cgroup should exist"));
     assert_eq!(mode & 0o777, 0o711);

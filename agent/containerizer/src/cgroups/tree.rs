@@ -22,8 +22,9 @@ use crate::host::open_directory::create_traversable;
 /// Name of the launcher's cgroup, a sibling of the containers' cgroups.
 pub(super) const LAUNCHER: &str = "launcher";
 
-/// On cgroup v2, the root of revocable containers has its own process limit: that of the agent's root divided by this
-/// number. Both limits together leave a sixteenth of the machine's processes to the system.
+/// On cgroup v2, the root of revocable containers has its own process limit: that of the agent's
+/// root divided by this number. Both limits together leave a sixteenth of the machine's processes
+/// to the system.
 const REVOCABLE_PIDS_DIVISOR: u64 = 14;
 
 /// The directory of a cgroup in one hierarchy.
@@ -42,19 +43,20 @@ pub struct Cgroups {
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// Path of the agent's root cgroup below each mount point: components joined by '/', without a leading '/'.
+    /// Path of the agent's root cgroup below each mount point: components joined by '/', without a
+    /// leading '/'.
     root: String,
     cgroup_dirs: Vec<CgroupDir>,
-    /// The cgroup v1 hierarchy with the devices controller. `None` if the machine has no such hierarchy, or if
-    /// `cgroup_dirs` already has a directory in that hierarchy.
+    /// The cgroup v1 hierarchy with the devices controller. `None` if the machine has no such
+    /// hierarchy, or if `cgroup_dirs` already has a directory in that hierarchy.
     devices: Option<Hierarchy>,
     /// The agent's root cgroup in the v1 devices hierarchy, set on first use.
     devices_dir: OnceLock<CgroupDir>,
     /// The hierarchy with the I/O controller.
     io: Option<Hierarchy>,
     revocable: OnceLock<RevocableRoot>,
-    /// Lock on the root cgroup, held while this agent uses the root. The kernel releases the lock when the agent exits or
-    /// is killed.
+    /// Lock on the root cgroup, held while this agent uses the root. The kernel releases the lock
+    /// when the agent exits or is killed.
     _lock: Option<Flock<File>>,
 }
 
@@ -71,7 +73,8 @@ impl Inner {
 }
 
 impl CgroupDir {
-    /// Returns the root of revocable containers beside this root, if the hierarchy needs such a root.
+    /// Returns the root of revocable containers beside this root, if the hierarchy needs such a
+    /// root.
     fn revocable_sibling(&self) -> Option<CgroupDir> {
         let mut sibling = self.clone();
         sibling.dir.as_mut_os_string().push(REVOCABLE_SUFFIX);
@@ -86,13 +89,15 @@ fn has_devices(hierarchy: &Hierarchy) -> bool {
 }
 
 impl Cgroups {
-    /// Returns control groups without any hierarchy, for a rootless agent. Each of its groups exists and is empty.
+    /// Returns control groups without any hierarchy, for a rootless agent. Each of its groups
+    /// exists and is empty.
     pub(crate) fn none() -> Self {
         Cgroups { inner: Arc::default() }
     }
 
-    /// Creates the root (a relative path such as `mezzo`) in each hierarchy that carries one of the `needed`
-    /// controllers, and in the v2 tree if it is mounted. Fails when another agent uses the same root.
+    /// Creates the root (a relative path such as `mezzo`) in each hierarchy that carries one of the
+    /// `needed` controllers, and in the v2 tree if it is mounted. Fails when another agent uses the
+    /// same root.
     pub fn open(
         mounts: &CgroupMounts,
         root: &str,
@@ -126,8 +131,8 @@ impl Cgroups {
             }
             cgroup_dirs.push(open_cgroup_dir(hierarchy, &parts, controllers)?);
         }
-        // Report a missing controller if the loop above created no cgroup. That happens if `needed` is empty and cgroup
-        // v2 is not mounted.
+        // Report a missing controller if the loop above created no cgroup. That happens if `needed`
+        // is empty and cgroup v2 is not mounted.
         let first = cgroup_dirs
             .first()
             .ok_or(CgroupError::MissingController { controller: Controller::Memory })?;
@@ -145,8 +150,9 @@ impl Cgroups {
                 .any(|cgroup_dir| cgroup_dir.controllers.contains(&Controller::Devices))
         });
         let root = parts.join("/");
-        // If the root cgroup exists in the v1 devices hierarchy, a previous run of the agent may have left container
-        // cgroups there. Keep using that hierarchy, so that those cgroups are found and removed.
+        // If the root cgroup exists in the v1 devices hierarchy, a previous run of the agent may
+        // have left container cgroups there. Keep using that hierarchy, so that those cgroups are
+        // found and removed.
         let has_devices_root =
             devices.is_some_and(|devices| devices.mount_point.join(&root).is_dir());
         let inner = Inner {
@@ -168,8 +174,8 @@ impl Cgroups {
         Ok(cgroups)
     }
 
-    /// Enables the v1 devices controller: containers that are created from now on also get a cgroup in its hierarchy.
-    /// Returns `false` if the machine lacks that controller.
+    /// Enables the v1 devices controller: containers that are created from now on also get a cgroup
+    /// in its hierarchy. Returns `false` if the machine lacks that controller.
     pub fn guard_devices(&self) -> Result<bool, CgroupError> {
         if self
             .inner
@@ -186,7 +192,8 @@ impl Cgroups {
         Ok(true)
     }
 
-    /// Opens the root of revocable containers if the agent `lends`, or if its previous run left that root behind.
+    /// Opens the root of revocable containers if the agent `lends`, or if its previous run left
+    /// that root behind.
     pub fn open_revocable_root(&self, lends: bool) -> Result<(), CgroupError> {
         let siblings =
             Vec::from_iter(self.inner.cgroup_dirs().filter_map(CgroupDir::revocable_sibling));
@@ -210,12 +217,14 @@ impl Cgroups {
         self.inner.revocable.get()
     }
 
-    /// Creates a container's cgroup in every hierarchy. The cgroup has no limits and no processes yet.
+    /// Creates a container's cgroup in every hierarchy. The cgroup has no limits and no processes
+    /// yet.
     pub fn create(&self, id: &str) -> Result<ContainerCgroup, CgroupError> {
         self.create_as(id, false)
     }
 
-    /// Like [`create`](Self::create), but uses the root of revocable containers if `is_revocable` is set.
+    /// Like [`create`](Self::create), but uses the root of revocable containers if `is_revocable`
+    /// is set.
     pub fn create_as(&self, id: &str, is_revocable: bool) -> Result<ContainerCgroup, CgroupError> {
         check_name(id)?;
         let group =
@@ -230,8 +239,9 @@ impl Cgroups {
             });
             if let Err(e) = created {
                 for cgroup_dir in &group.cgroup_dirs()[..index] {
-                    // Remove the directories that were already created; they are still empty. If a removal fails, the
-                    // agent finds the leftover cgroup at its next start and treats it as an orphan.
+                    // Remove the directories that were already created; they are still empty. If a
+                    // removal fails, the agent finds the leftover cgroup at its next start and
+                    // treats it as an orphan.
                     let _ = fs::remove_dir(&cgroup_dir.dir);
                 }
                 return Err(e);
@@ -240,8 +250,9 @@ impl Cgroups {
         Ok(group)
     }
 
-    /// Limits the block I/O of a new container. Processes must join the returned cgroup, which on v1 has one more
-    /// directory. The controller is enabled at its first use, so that other launches do not pay for it.
+    /// Limits the block I/O of a new container. Processes must join the returned cgroup, which on
+    /// v1 has one more directory. The controller is enabled at its first use, so that other
+    /// launches do not pay for it.
     pub fn limit_io(
         &self,
         group: ContainerCgroup,
@@ -261,8 +272,9 @@ impl Cgroups {
         Ok(self.with_blkio(group))
     }
 
-    /// Adds the container's directory in the v1 I/O hierarchy, if it exists. That directory comes first and so is
-    /// removed first: [`list`](Self::list) finds a partly removed cgroup only by its other directories.
+    /// Adds the container's directory in the v1 I/O hierarchy, if it exists. That directory comes
+    /// first and so is removed first: [`list`](Self::list) finds a partly removed cgroup only by
+    /// its other directories.
     fn with_blkio(&self, group: ContainerCgroup) -> ContainerCgroup {
         let dir = self.blkio_root().map(|root| root.join(group.id()));
         let Some(dir) =
@@ -280,8 +292,8 @@ impl Cgroups {
         Some(hierarchy.mount_point.join(&self.inner.root))
     }
 
-    /// Returns the cgroup of a container from this or a previous run of the agent, or `None` if no hierarchy has the
-    /// cgroup.
+    /// Returns the cgroup of a container from this or a previous run of the agent, or `None` if no
+    /// hierarchy has the cgroup.
     pub fn find(&self, id: &str) -> Result<Option<ContainerCgroup>, CgroupError> {
         check_name(id)?;
         let group = self.locate(id);
@@ -299,7 +311,8 @@ impl Cgroups {
                 if !entry.file_type().map_err(read_error)?.is_dir() {
                     continue;
                 }
-                // Skip names that are not valid container ids: the agent did not create those cgroups.
+                // Skip names that are not valid container ids: the agent did not create those
+                // cgroups.
                 if let Ok(name) = entry.file_name().into_string()
                     && check_name(&name).is_ok()
                 {
@@ -310,8 +323,8 @@ impl Cgroups {
         Ok(ids.into_iter().collect())
     }
 
-    /// Returns the launcher's cgroup, and creates it if necessary. This sibling of the containers' cgroups has no
-    /// limits of its own and is never killed.
+    /// Returns the launcher's cgroup, and creates it if necessary. This sibling of the containers'
+    /// cgroups has no limits of its own and is never killed.
     pub fn launcher(&self) -> Result<ContainerCgroup, CgroupError> {
         let group = self.group(LAUNCHER);
         for cgroup_dir in group.cgroup_dirs() {
@@ -338,8 +351,8 @@ impl Cgroups {
             .map(|cgroup_dir| cgroup_dir.dir.as_path())
     }
 
-    /// Returns the path `/<root>/<id>` of a container's cgroup, relative to the mount point of each hierarchy. The
-    /// agent stores this path in the container's record.
+    /// Returns the path `/<root>/<id>` of a container's cgroup, relative to the mount point of each
+    /// hierarchy. The agent stores this path in the container's record.
     pub fn path_of(&self, id: &str) -> String {
         format!("/{}/{id}", self.inner.root)
     }
@@ -386,7 +399,8 @@ impl Cgroups {
     }
 }
 
-/// Creates the agent's root cgroup in one hierarchy. On v2, each ancestor must enable the controllers for its children.
+/// Creates the agent's root cgroup in one hierarchy. On v2, each ancestor must enable the
+/// controllers for its children.
 fn open_cgroup_dir(
     hierarchy: &Hierarchy,
     parts: &[&str],
@@ -396,8 +410,8 @@ fn open_cgroup_dir(
     for part in parts {
         delegate(&dir, hierarchy.version, &controllers)?;
         dir.push(part);
-        // Create the directory without read access for other users. Otherwise a user could open it before `lock`
-        // restricts its mode, and use that descriptor to lock it later.
+        // Create the directory without read access for other users. Otherwise a user could open it
+        // before `lock` restricts its mode, and use that descriptor to lock it later.
         create_traversable(&dir)
             .map_err(|source| CgroupError::Create { path: dir.clone(), source })?;
     }
@@ -405,9 +419,9 @@ fn open_cgroup_dir(
     Ok(CgroupDir { dir, version: hierarchy.version, controllers })
 }
 
-/// Sets `pids.max` on the agent's root cgroup, which limits the processes of all containers together. The launcher is
-/// in this cgroup too, so it cannot fork once the limit is reached. That is acceptable, because a new container could
-/// not fork either.
+/// Sets `pids.max` on the agent's root cgroup, which limits the processes of all containers
+/// together. The launcher is in this cgroup too, so it cannot fork once the limit is reached. That
+/// is acceptable, because a new container could not fork either.
 fn limit_all_pids(root: &CgroupDir, divisor: u64) -> Result<(), CgroupError> {
     let sysctl = |name| files::read_number(&Path::new("/proc/sys/kernel").join(name));
     let limit = limits::total_pids_limit(sysctl("pid_max")?, sysctl("threads-max")?);
@@ -436,22 +450,25 @@ fn delegate(dir: &Path, version: Version, controllers: &[Controller]) -> Result<
     })
 }
 
-/// Maximum time to wait for the lock on the agent's root cgroup. The lock can briefly outlive the previous agent: a
-/// child process that the agent had just forked holds the lock until the child calls `exec`.
+/// Maximum time to wait for the lock on the agent's root cgroup. The lock can briefly outlive the
+/// previous agent: a child process that the agent had just forked holds the lock until the child
+/// calls `exec`.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Takes an exclusive lock on the agent's root cgroup directory `dir`, so that no other agent uses that cgroup.
+/// Takes an exclusive lock on the agent's root cgroup directory `dir`, so that no other agent uses
+/// that cgroup.
 fn lock(dir: &Path) -> Result<Flock<File>, CgroupError> {
     let read_error = |source| CgroupError::Read { path: dir.to_owned(), source };
-    // Any process that can open the directory can lock it, so a task could block a restart of the agent. Mode 0711
-    // prevents that and still lets tasks read their own limits. Set the mode here, because an existing root cgroup may
-    // have another mode.
+    // Any process that can open the directory can lock it, so a task could block a restart of the
+    // agent. Mode 0711 prevents that and still lets tasks read their own limits. Set the mode here,
+    // because an existing root cgroup may have another mode.
     fs::set_permissions(dir, Permissions::from_mode(0o711)).map_err(read_error)?;
     let lock = lock_directory(dir, LOCK_TIMEOUT).map_err(read_error)?;
     lock.ok_or_else(|| CgroupError::RootInUse { path: dir.to_owned() })
 }
 
-/// Rejects container ids that are unsafe as directory names, or that equal the name of the launcher's cgroup.
+/// Rejects container ids that are unsafe as directory names, or that equal the name of the
+/// launcher's cgroup.
 fn check_name(id: &str) -> Result<(), CgroupError> {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     if id.is_empty()

@@ -23,7 +23,8 @@ pub struct CpuUsage {
     /// User and system time, sampled by ticks. The sum may differ from `total_ns`.
     pub user_ns: u64,
     pub system_ns: u64,
-    /// Number of periods in which the container ran, number of throttled periods, and total throttled time.
+    /// Number of periods in which the container ran, number of throttled periods, and total
+    /// throttled time.
     pub periods: u64,
     pub throttled_periods: u64,
     pub throttled_ns: u64,
@@ -35,7 +36,8 @@ pub struct MemoryUsage {
     /// Current and peak usage, including the page cache.
     pub bytes: u64,
     pub peak_bytes: u64,
-    /// Breakdown of `bytes`: anonymous memory, page cache, mapped page cache, and unevictable memory.
+    /// Breakdown of `bytes`: anonymous memory, page cache, mapped page cache, and unevictable
+    /// memory.
     pub anon_bytes: u64,
     pub cache_bytes: u64,
     pub mapped_bytes: u64,
@@ -116,8 +118,8 @@ pub(super) fn read_memory(
     Ok(())
 }
 
-/// Returns the bytes of shared memory (tmpfs files, memfds, System V segments) in the cgroup `dir` and below it. Removed
-/// child cgroups count too.
+/// Returns the bytes of shared memory (tmpfs files, memfds, System V segments) in the cgroup `dir`
+/// and below it. Removed child cgroups count too.
 pub(super) fn shared_memory(dir: &Path, version: Version) -> Result<u64, CgroupError> {
     let key = match version {
         Version::V1 => "total_shmem",

@@ -15,9 +15,9 @@ use super::enter::{EnterError, EnterRequest};
 use super::report_socket::{Permits, ReportSocket};
 use super::{Checks, Target, timed_out};
 
-/// Maximum number of packets that are read from a check's socket. `mezzo-check` sends at most two, but a task can
-/// replace that program and keep the socket full. The reading would then never yield its thread of the runtime, not
-/// even to the check's timeout.
+/// Maximum number of packets that are read from a check's socket. `mezzo-check` sends at most two,
+/// but a task can replace that program and keep the socket full. The reading would then never yield
+/// its thread of the runtime, not even to the check's timeout.
 const REPORTS_MAX: usize = 8;
 
 pub(super) async fn run_probe(
@@ -98,7 +98,8 @@ mod tests {
 
     use super::*;
 
-    /// The attack: a program that replaces `mezzo-check` sends packets faster than the agent reads them.
+    /// The attack: a program that replaces `mezzo-check` sends packets faster than the agent reads
+    /// them.
     #[tokio::test]
     async fn flood_of_reports_fails_the_probe() {
         let semaphore = Arc::new(Semaphore::new(2));

@@ -1,15 +1,17 @@
-//! Restores the user, restrictions and environment with which to run a check command. This is needed if the launcher
-//! has restarted since it started the container, or had no memory to keep them.
+//! Restores the user, restrictions and environment with which to run a check command. This is
+//! needed if the launcher has restarted since it started the container, or had no memory to keep
+//! them.
 //!
-//! The user and the restrictions come from the file that the agent wrote at the launch. They must not be derived from
-//! the container's processes or its sandbox, because a task can change both.
+//! The user and the restrictions come from the file that the agent wrote at the launch. They must
+//! not be derived from the container's processes or its sandbox, because a task can change both.
 //!
-//! The environment may contain secrets, so it is not in the file. It is read from the memory of `mezzo-init`, the
-//! container's first process. To change that memory, a task needs `CAP_SYS_PTRACE` in the host's user namespace, for
-//! two reasons. First, `mezzo-init` is not dumpable. Second, root of a container's user namespace cannot read the
-//! executable of `mezzo-init`, so the kernel assigns the memory to the host's user namespace (`would_dump` in
-//! `fs/exec.c`). A task with this capability gains nothing by changing the variables: they are passed only to programs
-//! that run with the task's own user and restrictions.
+//! The environment may contain secrets, so it is not in the file. It is read from the memory of
+//! `mezzo-init`, the container's first process. To change that memory, a task needs
+//! `CAP_SYS_PTRACE` in the host's user namespace, for two reasons. First, `mezzo-init` is not
+//! dumpable. Second, root of a container's user namespace cannot read the executable of
+//! `mezzo-init`, so the kernel assigns the memory to the host's user namespace (`would_dump` in
+//! `fs/exec.c`). A task with this capability gains nothing by changing the variables: they are
+//! passed only to programs that run with the task's own user and restrictions.
 
 use std::ffi::OsString;
 use std::fs::File;

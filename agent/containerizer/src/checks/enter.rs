@@ -65,8 +65,8 @@ impl Checks {
     }
 }
 
-/// Starts the command through the launcher. Returns the socket that reports the command's exit; closing it kills the
-/// command and its descendants. Blocks briefly.
+/// Starts the command through the launcher. Returns the socket that reports the command's exit;
+/// closing it kills the command and its descendants. Blocks briefly.
 fn enter(
     checks: &Checks,
     target: &Target,

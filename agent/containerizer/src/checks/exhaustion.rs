@@ -13,8 +13,8 @@ pub(crate) async fn record_baseline(target: &Target, forks: Arc<RefusedForks>) {
     lacks_processes(target, forks).await;
 }
 
-/// Turns the failure of a health check into `Unavailable` if a resource that all tasks share is exhausted. Does no I/O
-/// for any other outcome.
+/// Turns the failure of a health check into `Unavailable` if a resource that all tasks share is
+/// exhausted. Does no I/O for any other outcome.
 pub(crate) async fn excuse_failure(
     outcome: CheckOutcome,
     target: &Target,
@@ -31,8 +31,9 @@ pub(crate) async fn excuse_failure(
     CheckOutcome::Unavailable(format!("{resource} were used up: {failure}"))
 }
 
-/// Returns whether the process limit that all tasks share is reached, or has refused a fork since the previous call.
-/// Returns `false` if the cgroup cannot be read, for example because the agent runs without the `pids` isolator.
+/// Returns whether the process limit that all tasks share is reached, or has refused a fork since
+/// the previous call. Returns `false` if the cgroup cannot be read, for example because the agent
+/// runs without the `pids` isolator.
 async fn lacks_processes(target: &Target, forks: Arc<RefusedForks>) -> bool {
     let Some(cgroup) = target.cgroup.clone() else { return false };
     let reading = blocking::spawn(move || forks.has_hit_shared_limit(&cgroup));

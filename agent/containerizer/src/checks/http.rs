@@ -34,8 +34,8 @@ struct ResponseHead {
     location: Option<String>,
 }
 
-/// Runs an HTTP check and returns the final status code. Follows at most the redirects that lead back to the task. For a
-/// redirect to anywhere else, returns the redirect's own status code.
+/// Runs an HTTP check and returns the final status code. Follows at most the redirects that lead
+/// back to the task. For a redirect to anywhere else, returns the redirect's own status code.
 pub(super) async fn run_probe(
     target: &Target,
     https: bool,
@@ -101,8 +101,8 @@ async fn get(
         .header(USER_AGENT, concat!("mezzo-agent/", env!("CARGO_PKG_VERSION")))
         .header(ACCEPT, "*/*")
         .body(Empty::<Bytes>::new())?;
-    // Limit the total bytes read. With only a buffer limit, a task could send `100 Continue` forever and use up the agent's
-    // CPU time.
+    // Limit the total bytes read. With only a buffer limit, a task could send `100 Continue`
+    // forever and use up the agent's CPU time.
     let (reader, writer) = tokio::io::split(stream);
     let stream = tokio::io::join(reader.take(2 * HEAD_MAX as u64), writer);
     let (mut sender, connection) =
@@ -112,8 +112,8 @@ async fn get(
         biased;
         // Poll the response future by reference, so that the branch below can still await it.
         response = &mut response => response?,
-        // The connection ended first. A response that has already arrived is still used, even if the connection ended
-        // with a protocol error.
+        // The connection ended first. A response that has already arrived is still used, even if
+        // the connection ended with a protocol error.
         connection_result = connection => match (response.await, connection_result) {
             (Ok(response), _) => response,
             (Err(_), Err(error)) | (Err(error), Ok(())) => return Err(error.into()),
@@ -127,7 +127,8 @@ async fn get(
 }
 
 impl LocalUrl {
-    /// Resolves the `Location` of a redirect. Returns `None` if the location is not on the task itself.
+    /// Resolves the `Location` of a redirect. Returns `None` if the location is not on the task
+    /// itself.
     fn resolve_redirect(&self, location: &str) -> Option<LocalUrl> {
         let location = location.split('#').next().unwrap_or_default();
         let absolute = if let Some(rest) = location.strip_prefix("//") {

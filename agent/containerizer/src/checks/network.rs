@@ -36,7 +36,8 @@ pub(super) fn only_loopback(port: u16) -> CheckOutcome {
     ))
 }
 
-/// Connects to a published port at the address that its clients use, and to any other port on loopback.
+/// Connects to a published port at the address that its clients use, and to any other port on
+/// loopback.
 pub(super) async fn connect(
     target: &Target,
     ipv6: bool,
@@ -48,7 +49,8 @@ pub(super) async fn connect(
     };
     let socket =
         socket(target, ipv6).await.map_err(|e| ConnectFailure::Unavailable(e.to_string()))?;
-    // Checks in Mesos come from loopback, and some servers allow their health page only for that source.
+    // Checks in Mesos come from loopback, and some servers allow their health page only for that
+    // source.
     socket.bind(address(ipv6, 0)).map_err(ConnectFailure::Refused)?;
     if let Ok(stream) = socket.connect(*published).await {
         return Ok(stream);
@@ -74,23 +76,25 @@ async fn connect_to_loopback(
     })
 }
 
-/// Returns whether the task uses the agent's network namespace, and that namespace has no free ephemeral port.
+/// Returns whether the task uses the agent's network namespace, and that namespace has no free
+/// ephemeral port.
 pub(super) async fn lacks_ports(target: &Target) -> bool {
-    // Test for a free port by connecting to port 0, on which no program can listen. The kernel picks the local port at
-    // once, so there is no need to await a reply.
+    // Test for a free port by connecting to port 0, on which no program can listen. The kernel
+    // picks the local port at once, so there is no need to await a reply.
     let attempt = timeout(Duration::ZERO, TcpStream::connect(address(false, 0))).await;
     matches!(attempt, Ok(Err(error)) if is_out_of_shared_ports(&error, target, false))
 }
 
-/// Returns whether `connect` failed for lack of an ephemeral port in a namespace that the task shares with the agent.
+/// Returns whether `connect` failed for lack of an ephemeral port in a namespace that the task
+/// shares with the agent.
 fn is_out_of_shared_ports(error: &io::Error, target: &Target, ipv6: bool) -> bool {
     let is_unavailable = |error: &io::Error| error.kind() == io::ErrorKind::AddrNotAvailable;
     is_unavailable(error)
         && process::open(target.process)
             .and_then(|pidfd| shares_network(target, &pidfd))
             .unwrap_or(false)
-        // `connect` also fails with EADDRNOTAVAIL if the loopback address is missing, for example with IPv6 disabled.
-        // Rule that out by binding a socket to the address.
+        // `connect` also fails with EADDRNOTAVAIL if the loopback address is missing, for example
+        // with IPv6 disabled. Rule that out by binding a socket to the address.
         && !UdpSocket::bind(address(ipv6, 0)).is_err_and(|error| is_unavailable(&error))
 }
 

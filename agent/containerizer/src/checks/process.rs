@@ -14,8 +14,9 @@ fn task_ended_error() -> io::Error {
     io::Error::other("the task has ended")
 }
 
-/// Runs `read`, which accesses a process by its pid, and then fails if the process of `pidfd` has exited. If that
-/// process is still alive, its pid cannot have been reused, so `read` accessed the right process.
+/// Runs `read`, which accesses a process by its pid, and then fails if the process of `pidfd` has
+/// exited. If that process is still alive, its pid cannot have been reused, so `read` accessed the
+/// right process.
 pub(super) fn read_if_alive<T>(
     pidfd: &PidFd,
     read: impl FnOnce() -> io::Result<T>,

@@ -1,8 +1,10 @@
-//! [`ReportSocket`]: the agent's end of the socket on which `mezzo-check` reports a command's result.
+//! [`ReportSocket`]: the agent's end of the socket on which `mezzo-check` reports a command's
+//! result.
 //!
-//! The other end is not trusted: a task with `SYS_ADMIN` in its user namespace can replace `mezzo-check` through
-//! binfmt_misc. The task can then send file descriptors, and the agent would close them by receiving the packet or by
-//! closing the socket. Such a close can block for days, for example on a TCP socket with `SO_LINGER`.
+//! The other end is not trusted: a task with `SYS_ADMIN` in its user namespace can replace
+//! `mezzo-check` through binfmt_misc. The task can then send file descriptors, and the agent would
+//! close them by receiving the packet or by closing the socket. Such a close can block for days,
+//! for example on a TCP socket with `SO_LINGER`.
 
 use std::io::{self, IoSliceMut};
 use std::mem::ManuallyDrop;
@@ -16,11 +18,13 @@ use crate::blocking::spawn_detached;
 /// The permits of a check's role and principal.
 pub(crate) type Permits = [OwnedSemaphorePermit; 2];
 
-/// A socket that never closes a passed descriptor on the calling thread. Dropping it kills the check's command.
+/// A socket that never closes a passed descriptor on the calling thread. Dropping it kills the
+/// check's command.
 #[derive(Debug)]
 pub(crate) struct ReportSocket {
-    /// `None` only during the drop. The permits are kept until the socket is closed, so that blocked closes take a
-    /// bounded number of threads, and delay only the checks of the same principal.
+    /// `None` only during the drop. The permits are kept until the socket is closed, so that
+    /// blocked closes take a bounded number of threads, and delay only the checks of the same
+    /// principal.
     open: Option<(OwnedFd, Permits)>,
     fd: RawFd,
 }
@@ -98,7 +102,8 @@ mod tests {
 
     use super::*;
 
-    /// Returns a report socket that holds both permits of the semaphore, and the end of `mezzo-check`.
+    /// Returns a report socket that holds both permits of the semaphore, and the end of
+    /// `mezzo-check`.
     fn connect() -> (ReportSocket, OwnedFd, Arc<Semaphore>) {
         let semaphore = Arc::new(Semaphore::new(2));
         let permits = [(); 2].map(|()| Arc::clone(&semaphore).try_acquire_owned().unwrap());

@@ -66,7 +66,8 @@ async fn run_probe_with_timeout(
     checks.run_probe(target_of(task), probe, Some(timeout), || None).await
 }
 
-/// Starts an HTTP server and returns its port. `respond` maps the path of each request to the raw response.
+/// Starts an HTTP server and returns its port. `respond` maps the path of each request to the raw
+/// response.
 async fn server(respond: impl Fn(&str) -> String + Send + Sync + 'static) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
     let port = listener.local_addr().expect("address").port();
@@ -244,7 +245,8 @@ async fn connects_in_network_namespace_of_task() {
         let netns = std::fs::read_link(thread.expect("thread").path().join("ns/net"));
         netns.is_ok_and(|netns| netns != own_netns)
     };
-    // The thread that entered the namespace has finished, but the kernel may not have removed it yet.
+    // The thread that entered the namespace has finished, but the kernel may not have removed it
+    // yet.
     let deadline = Instant::now() + Duration::from_secs(10);
     while std::fs::read_dir("/proc/self/task").expect("threads").any(is_in_other_netns) {
         assert!(Instant::now() < deadline, "a thread remains in the task's namespace");
@@ -270,7 +272,8 @@ async fn slow_starts_of_one_framework_do_not_delay_other_frameworks() {
         let target = Target { framework: framework.into(), ..target_of(&task) };
         Box::pin(checks.run_probe(target, Probe::Command(Default::default()), None, || None))
     };
-    // Simulate probes that start slowly: poll each probe only once, so that it keeps any permits that it got.
+    // Simulate probes that start slowly: poll each probe only once, so that it keeps any permits
+    // that it got.
     let mut slow = Vec::from_iter((0..4 * STARTS_AT_ONCE).map(|_| probe("slow")));
     for slow_probe in &mut slow {
         let _ = slow_probe.as_mut().poll(&mut Context::from_waker(Waker::noop()));

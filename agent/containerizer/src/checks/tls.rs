@@ -1,4 +1,5 @@
-//! TLS for HTTPS checks. Certificates are not verified, because the task is reached over its own loopback interface.
+//! TLS for HTTPS checks. Certificates are not verified, because the task is reached over its own
+//! loopback interface.
 
 use std::io;
 use std::net::IpAddr;

@@ -43,7 +43,8 @@ pub(super) struct State {
     /// The writable layers of the container's images.
     pub(super) layers: Option<Tree>,
     pub(super) volumes: Vec<Arc<Volume>>,
-    /// The container's cgroup. `None` for a pod, and while the agent prepares the sandbox, for example by fetching files.
+    /// The container's cgroup. `None` for a pod, and while the agent prepares the sandbox, for
+    /// example by fetching files.
     pub(super) cgroup: Option<ContainerCgroup>,
     /// True for a container that an earlier run of the agent has started.
     pub(super) is_recovered: bool,
@@ -74,7 +75,8 @@ impl Measurement {
     }
 }
 
-/// Returns the `disk` for the sandbox and the writable layers: neither volumes nor PATH and MOUNT disks.
+/// Returns the `disk` for the sandbox and the writable layers: neither volumes nor PATH and MOUNT
+/// disks.
 pub(super) fn allocated_bytes(resources: &Resources) -> u64 {
     let own = resources.filter(|resource| {
         resource
@@ -117,7 +119,8 @@ impl State {
         logs: &Logs,
         visit: &mut impl FnMut(),
     ) -> io::Result<Measurement> {
-        // A walk ends at the limit on files, because a task can create files faster than they are counted.
+        // A walk ends at the limit on files, because a task can create files faster than they are
+        // counted.
         let limit = self.limit().map(|limit| self.ceiling.unwrap_or(sandbox.tolerated(limit)));
         let mut proceed = |usage: Usage| {
             visit();
@@ -206,8 +209,8 @@ impl Account {
         }
     }
 
-    /// Returns whether the container is being prepared, or has run since its last measurement began. Blocks to read one
-    /// cgroup file.
+    /// Returns whether the container is being prepared, or has run since its last measurement
+    /// began. Blocks to read one cgroup file.
     pub(super) fn may_have_changed(&self) -> bool {
         let state = self.state.lock();
         let measured_at = state.latest.and_then(|latest| latest.cpu_ns);
@@ -239,7 +242,8 @@ impl Account {
         Ok(())
     }
 
-    /// Counts the sandbox of the destroyed subcontainer `id` towards this account, and signals a breach. Blocks.
+    /// Counts the sandbox of the destroyed subcontainer `id` towards this account, and signals a
+    /// breach. Blocks.
     pub(super) fn charge(&self, id: &ContainerId, sandbox: &Tree, pace: &Pace) -> io::Result<()> {
         let state = State { layers: None, ..self.snapshot() };
         let (Some(limit), Some((own, _)), Some(marker)) =
@@ -282,14 +286,16 @@ impl Account {
         }
     }
 
-    /// Returns the space that the container's logs took on one file system at the latest measurement.
+    /// Returns the space that the container's logs took on one file system at the latest
+    /// measurement.
     pub(super) fn log_bytes(&self, device: u64) -> u64 {
         let state = self.state.lock();
         let is_there = state.sandbox.as_ref().is_some_and(|(tree, _)| tree.device == device);
         state.latest.filter(|_| is_there).map_or(0, |latest| latest.uncounted_log_bytes)
     }
 
-    /// Notes that the latest measurement precedes the next shortage, unless the reserve is short now.
+    /// Notes that the latest measurement precedes the next shortage, unless the reserve is short
+    /// now.
     pub(super) fn advance_baseline(&self) {
         let state = match &*self.state.lock() {
             state if state.before_shortage == state.latest => return,
@@ -300,8 +306,8 @@ impl Account {
         }
     }
 
-    /// Returns the container's footprint on one file system, according to the chosen measurement. Returns `None` if
-    /// the container is exempt, or was recovered and lacks that measurement.
+    /// Returns the container's footprint on one file system, according to the chosen measurement.
+    /// Returns `None` if the container is exempt, or was recovered and lacks that measurement.
     pub(super) fn footprint(
         &self,
         device: u64,

@@ -6,8 +6,8 @@ use mezzo_proto::v1;
 use tokio::sync::watch;
 
 const MIB: f64 = (1 << 20) as f64;
-/// A container that exceeds a limit may add this amount and a part of the limit during its grace period, for example
-/// to flush its buffers.
+/// A container that exceeds a limit may add this amount and a part of the limit during its grace
+/// period, for example to flush its buffers.
 const GRACE_ROOM: Usage = Usage { bytes: 256 << 20, inodes: 4096 };
 const GRACE_ROOM_DIVISOR: u64 = 10;
 
@@ -16,8 +16,8 @@ const GRACE_ROOM_DIVISOR: u64 = 10;
 pub(super) struct BreachSignal(watch::Sender<Option<(Limitation, Ending)>>);
 
 impl BreachSignal {
-    /// Reports that `subject`, such as "the task", uses more than `limit`. The first report for a subject sets its
-    /// `ceiling`, and a later usage beyond that ends the grace period.
+    /// Reports that `subject`, such as "the task", uses more than `limit`. The first report for a
+    /// subject sets its `ceiling`, and a later usage beyond that ends the grace period.
     pub(super) fn exceeded(
         &self,
         subject: &str,

@@ -17,7 +17,8 @@ use crate::sandbox::Sandboxes;
 const STEP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time between two checks whether the removal of sandboxes has finished.
 const REMOVAL_CHECK_INTERVAL: Duration = Duration::from_millis(50);
-/// Amount of the newest output that stays in a trimmed log: thousands of lines, and room for a live reader's delay.
+/// Amount of the newest output that stays in a trimmed log: thousands of lines, and room for a live
+/// reader's delay.
 const LOG_TAIL_BYTES: u64 = 1 << 20;
 
 pub(super) struct Cleaner<'a> {
@@ -99,7 +100,8 @@ impl Cleaner<'_> {
         freed_bytes > 0
     }
 
-    /// Syncs a directory, because ext4 reports the blocks of deleted files as free only after its next commit.
+    /// Syncs a directory, because ext4 reports the blocks of deleted files as free only after its
+    /// next commit.
     async fn commit_journal(&self) {
         let path = self.file_system.path.clone();
         // After a failure, the space appears a few seconds later.

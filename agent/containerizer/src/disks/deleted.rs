@@ -11,15 +11,16 @@ use crate::host::mount_table::{MOUNT_TABLE, mounts};
 /// Prefixes of the types of file systems that depend on a server.
 const REMOTE_KINDS: [&str; 7] = ["9p", "ceph", "cifs", "fuse", "lustre", "nfs", "smb"];
 
-/// Returns the devices of the host's file systems that depend on a server, such as many external volumes.
+/// Returns the devices of the host's file systems that depend on a server, such as many external
+/// volumes.
 pub(super) fn remote_devices() -> HashSet<u64> {
     let table = fs::read(MOUNT_TABLE).unwrap_or_default();
     let is_remote = |kind: &str| REMOTE_KINDS.iter().any(|prefix| kind.starts_with(prefix));
     mounts(&table).filter(|mount| is_remote(mount.kind)).map(|mount| mount.device).collect()
 }
 
-/// For each mount id of a container, the mounted directory's path within its file system, and whether the mount is
-/// read-only.
+/// For each mount id of a container, the mounted directory's path within its file system, and
+/// whether the mount is read-only.
 #[derive(Debug, Default)]
 pub(super) struct MountRoots(HashMap<u64, (PathBuf, bool)>);
 
@@ -50,14 +51,16 @@ impl MountRoots {
             || self.0.get(&file.mount_id).is_some_and(|(root, _)| leads_through(root, directory))
     }
 
-    /// Returns whether the file's mount is not listed. A process can hide its mounts with chroot(2).
+    /// Returns whether the file's mount is not listed. A process can hide its mounts with
+    /// chroot(2).
     pub(super) fn is_hidden(&self, file: &DeletedFile) -> bool {
         !self.0.contains_key(&file.mount_id)
     }
 }
 
-/// Returns whether a mount's `root` is `directory` or below it. The two paths begin at different places, so this compares
-/// the last three names of `directory`. They contain the container id, or the kind, role and name of a volume.
+/// Returns whether a mount's `root` is `directory` or below it. The two paths begin at different
+/// places, so this compares the last three names of `directory`. They contain the container id, or
+/// the kind, role and name of a volume.
 fn leads_through(root: &Path, directory: &Path) -> bool {
     root.ancestors().any(|path| path.iter().rev().take(3).eq(directory.iter().rev().take(3)))
 }

@@ -1,4 +1,5 @@
-//! Keeps the agent's reserve free: deletes data, then refuses launches, and then stops the containers that grow.
+//! Keeps the agent's reserve free: deletes data, then refuses launches, and then stops the
+//! containers that grow.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -20,13 +21,15 @@ use super::{Disks, Reserve};
 use crate::problems::Problems;
 use crate::sandbox::Sandboxes;
 
-/// Assumed highest speed of all tasks together, per second. The free space is checked before they can reach the reserve.
+/// Assumed highest speed of all tasks together, per second. The free space is checked before they
+/// can reach the reserve.
 const WRITE_SPEED: Usage = Usage { bytes: 4 << 30, inodes: 200_000 };
 /// Shortest time between two checks of the free space.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// Time between two searches for a victim while a shortage does not get worse.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
-/// Time for which the reserve must stay free before launches are accepted again. Each change goes to all schedulers.
+/// Time for which the reserve must stay free before launches are accepted again. Each change goes
+/// to all schedulers.
 const RECOVERY_TIME: Duration = Duration::from_secs(3);
 
 /// Watches the file systems that the agent needs, forever.
@@ -98,7 +101,8 @@ impl<'a> Guard<'a> {
             }
             self.refusals.set(&self.file_system.path, None);
             self.advance_baselines();
-            // Other programs can fill the disk of an agent without containers, but that is not urgent.
+            // Other programs can fill the disk of an agent without containers, but that is not
+            // urgent.
             let _ = timeout(self.disks.options.interval, self.disks.wait_for_container()).await;
             sleep(self.time_to_reserve()).await;
         }
@@ -115,8 +119,8 @@ impl<'a> Guard<'a> {
             let Some(remaining) = self.shortage() else { return };
             self.refusals.set(&self.file_system.path, Some(remaining));
 
-            // Measure even if nothing was deleted: the cleanup can take seconds, and growth shows only between two
-            // measurements.
+            // Measure even if nothing was deleted: the cleanup can take seconds, and growth shows
+            // only between two measurements.
             let Some(shortage) = self.measure().await else { return };
             let now = Instant::now();
             growth.observe(now, self.footprints(&shortage, |state| state.latest));
@@ -136,8 +140,8 @@ impl<'a> Guard<'a> {
         }
     }
 
-    /// Kills the containers that are stopping because of their disk usage whenever the shortage is critical. Never
-    /// returns, and waits for nothing that a task can delay.
+    /// Kills the containers that are stopping because of their disk usage whenever the shortage is
+    /// critical. Never returns, and waits for nothing that a task can delay.
     async fn limit_grace_periods(&self) {
         loop {
             if self.shortage().is_some_and(|shortage| shortage.is_critical()) {

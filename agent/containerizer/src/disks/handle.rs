@@ -40,7 +40,8 @@ pub struct DiskUsage {
     pub volumes: Vec<VolumeUsage>,
 }
 
-/// The disk usage and the limits of all containers and volumes. Methods return at once unless they say that they block.
+/// The disk usage and the limits of all containers and volumes. Methods return at once unless they
+/// say that they block.
 #[derive(Debug)]
 pub struct Disks {
     pub(super) options: DiskOptions,
@@ -82,7 +83,8 @@ impl Disks {
         }))
     }
 
-    /// Returns a directory of each file system, and whether project quotas enforce the limits there.
+    /// Returns a directory of each file system, and whether project quotas enforce the limits
+    /// there.
     pub fn methods(&self) -> impl Iterator<Item = (&Path, bool)> {
         self.file_systems
             .distinct()
@@ -111,7 +113,8 @@ impl Disks {
         self.volumes.all().iter().map(|volume| volume.usage()).collect()
     }
 
-    /// Makes the quotas follow the persistent volumes in the agent's `total` resources. Needs a tokio runtime.
+    /// Makes the quotas follow the persistent volumes in the agent's `total` resources. Needs a
+    /// tokio runtime.
     pub fn set_volumes(&self, total: &Resources) {
         let destroyed = self.volumes.set_persistent(total);
         if !destroyed.is_empty() {
@@ -121,7 +124,8 @@ impl Disks {
         }
     }
 
-    /// Removes a named volume. Its data is deleted in the background. A task can make this call block for hours.
+    /// Removes a named volume. Its data is deleted in the background. A task can make this call
+    /// block for hours.
     ///
     /// # Errors
     /// Fails if the volume is unknown, or a container uses it.
@@ -134,7 +138,8 @@ impl Disks {
         self.volumes.remove_named(storage, role, name)
     }
 
-    /// Registers a container before it has files. Call [`release`](Self::release) even if this call fails.
+    /// Registers a container before it has files. Call [`release`](Self::release) even if this call
+    /// fails.
     pub(crate) fn admit(
         &self,
         spec: &ContainerSpec,
@@ -167,7 +172,8 @@ impl Disks {
         account.state.lock().layers = Some(layers);
     }
 
-    /// Limits a new sandbox. Its `stdout` and `stderr` already exist, and so stay out of its project. Blocks briefly.
+    /// Limits a new sandbox. Its `stdout` and `stderr` already exist, and so stay out of its
+    /// project. Blocks briefly.
     pub(crate) fn add_sandbox(&self, id: &ContainerId, path: &Path) -> io::Result<()> {
         let Some(account) = self.account(id) else { return Ok(()) };
         let state = account.snapshot();
@@ -185,13 +191,15 @@ impl Disks {
         Ok(())
     }
 
-    /// Waits until a container must end because of its usage. Returns `None` if the container is unknown.
+    /// Waits until a container must end because of its usage. Returns `None` if the container is
+    /// unknown.
     pub(crate) async fn wait_for_breach(&self, id: &ContainerId) -> Option<Limitation> {
         Some(self.account(id)?.breach.clone().wait_for(Ending::Stop).await)
     }
 
-    /// Measures a container whose command has exited, unless quotas have enforced its limit. Otherwise a short task
-    /// would succeed or fail depending on the moment of the periodic measurement.
+    /// Measures a container whose command has exited, unless quotas have enforced its limit.
+    /// Otherwise a short task would succeed or fail depending on the moment of the periodic
+    /// measurement.
     pub(crate) async fn measure_after_exit(&self, id: &ContainerId) {
         let is_needed = |state: &State| {
             state.limit().is_some() && state.trees().any(|tree| tree.project.is_none())
@@ -214,7 +222,8 @@ impl Disks {
         self.accounts.send_modify(|accounts| drop(accounts.remove(id)));
     }
 
-    /// Measures the files that a destroyed subcontainer has left, and counts them towards its ancestor's limit.
+    /// Measures the files that a destroyed subcontainer has left, and counts them towards its
+    /// ancestor's limit.
     pub(crate) async fn charge(&self, id: &ContainerId, sandbox: &Path) {
         let Some(owner) = self.owner_of(id) else { return };
         let sandbox = Tree::walked(self.file_systems.of(sandbox), sandbox);

@@ -1,5 +1,6 @@
-//! The steps of an [`Isolator`] for [`Disks`]. Unlike other isolators, it is always in use, and it also acts before a
-//! container has a cgroup: a directory must get its project before it gets files.
+//! The steps of an [`Isolator`] for [`Disks`]. Unlike other isolators, it is always in use, and it
+//! also acts before a container has a cgroup: a directory must get its project before it gets
+//! files.
 
 use std::cell::LazyCell;
 use std::path::Path;
@@ -79,7 +80,8 @@ impl Isolator for Disks {
 }
 
 impl Disks {
-    /// Makes the container a user of the persistent volumes in its resources, and of no other persistent volumes.
+    /// Makes the container a user of the persistent volumes in its resources, and of no other
+    /// persistent volumes.
     fn set_persistent_volumes(&self, account: &Account, container: &Container) {
         let State { is_exempt, volumes: mut unused, .. } = account.snapshot();
         unused.retain(|volume| volume.is_persistent());
@@ -131,12 +133,14 @@ impl Disks {
     }
 }
 
-/// Returns the cgroup of the processes that write the container's files. The files of a pod have no such single cgroup.
+/// Returns the cgroup of the processes that write the container's files. The files of a pod have no
+/// such single cgroup.
 fn writers(container: &Container) -> Option<ContainerCgroup> {
     (!container.demand.is_pod).then(|| container.cgroup.clone())
 }
 
-/// Finds the named volumes of a recovered container among its mounts, because its record does not list them.
+/// Finds the named volumes of a recovered container among its mounts, because its record does not
+/// list them.
 fn add_mounted_volumes(account: &Account, container: &Container, named_volumes: &[Arc<Volume>]) {
     let roots = LazyCell::new(|| MountRoots::of(&container.cgroup.pids().unwrap_or_default()));
     for volume in named_volumes.iter().filter(|volume| roots.include(&volume.path)) {

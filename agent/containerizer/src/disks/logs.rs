@@ -1,6 +1,7 @@
 //! The captured output of a container, which does not count as far as rotation limits it.
 //!
-//! A task can write to these files directly. So the parts that rotation would never remove do count.
+//! A task can write to these files directly. So the parts that rotation would never remove do
+//! count.
 
 use std::fs::{self, File};
 use std::os::fd::AsFd;

@@ -1,6 +1,8 @@
-//! An extended attribute of a sandbox, from which a restarted agent learns how to limit the container.
+//! An extended attribute of a sandbox, from which a restarted agent learns how to limit the
+//! container.
 //!
-//! A container without a marker was started by a release without disk isolation, and is never ended for its usage.
+//! A container without a marker was started by a release without disk isolation, and is never ended
+//! for its usage.
 
 use std::fs::File;
 use std::io;
@@ -12,13 +14,14 @@ use super::logs::Logs;
 use crate::host::xattr::xattr_name;
 use crate::sandbox::LogLimits;
 
-/// Only root can change the attribute. Its value is a list of numbers, to which later releases may append.
+/// Only root can change the attribute. Its value is a list of numbers, to which later releases may
+/// append.
 const ATTRIBUTE: &str = "disk";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Marker {
-    /// The container's highest allocation so far. The limit of an executor does not shrink when one of its tasks ends,
-    /// because that task's files stay in the sandbox.
+    /// The container's highest allocation so far. The limit of an executor does not shrink when one
+    /// of its tasks ends, because that task's files stay in the sandbox.
     pub(super) limit_bytes: u64,
     pub(super) logs: Logs,
 }

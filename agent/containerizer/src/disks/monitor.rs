@@ -1,7 +1,7 @@
 //! Schedules measurements. The kernel has no event for the size of a tree, so this polls.
 //!
-//! A container that has used no CPU time cannot have written. So an idle container costs one read of a cgroup file per
-//! interval, and a volume is measured only after one of its users has run.
+//! A container that has used no CPU time cannot have written. So an idle container costs one read
+//! of a cgroup file per interval, and a volume is measured only after one of its users has run.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,8 @@ use crate::blocking::spawn_detached;
 
 /// Time after which the next measurement starts, although the current measurement has not finished.
 const PATIENCE: Duration = Duration::from_millis(50);
-/// Maximum time to wait for slow measurements while the reserve is short. Tasks keep writing meanwhile.
+/// Maximum time to wait for slow measurements while the reserve is short. Tasks keep writing
+/// meanwhile.
 const URGENT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Locked during a measurement, so that each container and volume occupies at most one thread.
@@ -61,8 +62,8 @@ async fn monitor_volumes(disks: &Disks) {
     }
 }
 
-/// Measures all containers and their volumes at full speed. Includes idle containers, into which other processes may
-/// have written.
+/// Measures all containers and their volumes at full speed. Includes idle containers, into which
+/// other processes may have written.
 pub(super) async fn measure_everything(disks: &Disks) {
     let (accounts, mut volumes) = (disks.accounts(), disks.volumes.all());
     volumes.retain(|volume| volume.usage().in_use);
@@ -83,8 +84,8 @@ async fn measure_and_wait(subjects: &[Arc<impl Measurable>], pace: &Arc<Pace>) {
     let _ = timeout(URGENT_TIMEOUT, finished).await;
 }
 
-/// Measures one subject after another, and skips those that are being measured. Slow measurements continue in the
-/// background.
+/// Measures one subject after another, and skips those that are being measured. Slow measurements
+/// continue in the background.
 async fn measure_each(subjects: &[Arc<impl Measurable>], pace: &Arc<Pace>) {
     for subject in subjects {
         let Ok(turn) = Arc::clone(subject.turn()).try_lock_owned() else { continue };

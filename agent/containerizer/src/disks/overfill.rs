@@ -1,7 +1,7 @@
 //! Decides which containers may start on a volume that exceeds its size.
 //!
-//! Without a project quota, each new container can write until the next measurement, so restarts would defeat the
-//! limit. But refusing every container would keep the owner from cleaning up.
+//! Without a project quota, each new container can write until the next measurement, so restarts
+//! would defeat the limit. But refusing every container would keep the owner from cleaning up.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::PathBuf;
@@ -13,7 +13,8 @@ use super::breach::describe_excess;
 
 /// Amount that a container may add to a full volume, for example for a lock file.
 pub(super) const CLEANUP_ROOM: Usage = Usage { bytes: 1 << 20, inodes: 64 };
-/// Number of containers that may overfill a volume in a row: the original writer, and two failed attempts to clean up.
+/// Number of containers that may overfill a volume in a row: the original writer, and two failed
+/// attempts to clean up.
 const OVERFILLS_MAX: usize = 3;
 
 /// Identifies the command line of a task.
@@ -51,19 +52,20 @@ pub(super) struct VolumeFull {
     pub(super) source: Refusal,
 }
 
-/// The containers that have added to a volume since it last fitted its size. Executors and pods have no command here,
-/// because their tasks vary.
+/// The containers that have added to a volume since it last fitted its size. Executors and pods
+/// have no command here, because their tasks vary.
 #[derive(Debug, Default)]
 pub(super) struct Overfills {
-    /// Usage that the writers may leave behind; `None` before the first writer of this run of the agent.
+    /// Usage that the writers may leave behind; `None` before the first writer of this run of the
+    /// agent.
     tolerated: Option<Usage>,
     last_writer: Option<CommandHash>,
     culprits: Vec<Option<CommandHash>>,
 }
 
 impl Overfills {
-    /// Admits a new writer that finds `used` in the volume. Judging the previous writer only now also covers the tasks
-    /// that end between two measurements.
+    /// Admits a new writer that finds `used` in the volume. Judging the previous writer only now
+    /// also covers the tasks that end between two measurements.
     pub(super) fn admit(
         &mut self,
         command: Option<CommandHash>,

@@ -11,7 +11,8 @@ use parking_lot::Mutex;
 /// Number of files, descriptors and mappings to visit. A cached file takes a few microseconds.
 const VISITS: Rate =
     Rate { per_second: NonZeroU64::new(25_000).expect("is not zero"), burst: 250_000 };
-/// Number of visits that are paid for at once, and afterwards. So small sandboxes never wait behind large sandboxes.
+/// Number of visits that are paid for at once, and afterwards. So small sandboxes never wait behind
+/// large sandboxes.
 const BATCH: u64 = 512;
 /// Pause of a measurement that finds the budget used up.
 const PAUSE: Duration = Duration::from_millis(100);

@@ -10,7 +10,8 @@ use crate::provisioner::WRITABLE_LAYERS;
 use crate::sandbox::SANDBOXES;
 use crate::volumes::VolumeRoot;
 
-/// The file systems of the work directory, and of the top directories of sandboxes, writable layers and volumes.
+/// The file systems of the work directory, and of the top directories of sandboxes, writable layers
+/// and volumes.
 #[derive(Debug)]
 pub struct FileSystems {
     work_dir: Arc<FileSystem>,
@@ -49,7 +50,8 @@ impl FileSystems {
         distinct
     }
 
-    /// Returns the file systems that a launch writes to. A disk that holds only volumes may fill up.
+    /// Returns the file systems that a launch writes to. A disk that holds only volumes may fill
+    /// up.
     pub fn needed_by_agent(&self) -> Vec<&Arc<FileSystem>> {
         let needed = ["", SANDBOXES, WRITABLE_LAYERS]
             .map(|name| self.of(&self.work_dir.path.join(name)).device);
@@ -79,8 +81,8 @@ impl Tree {
         Tree { project: Project::recover(file_system, path), ..Tree::walked(file_system, path) }
     }
 
-    /// Puts a new directory into the project of `sibling` if that is on the same file system, or else into a new
-    /// project. Falls back to walking.
+    /// Puts a new directory into the project of `sibling` if that is on the same file system, or
+    /// else into a new project. Falls back to walking.
     pub(super) fn with_quota(
         file_system: &Arc<FileSystem>,
         path: &Path,
@@ -105,15 +107,16 @@ impl Tree {
             .is_some_and(|(own, other)| Arc::ptr_eq(own, other))
     }
 
-    /// Sets the quota, if the tree has a project. A failure is only logged, because measurements enforce the limit too.
+    /// Sets the quota, if the tree has a project. A failure is only logged, because measurements
+    /// enforce the limit too.
     pub(super) fn set_limit(&self, limit: Option<Usage>) {
         if let Some(Err(error)) = self.project.as_ref().map(|project| project.set_limit(limit)) {
             tracing::warn!(path = ?self.path, %error, "could not set a project quota");
         }
     }
 
-    /// Returns the usage above which a measurement counts as a breach of `limit`. ext4 exceeds a quota by the blocks
-    /// that describe a file's extents, which must not end a task.
+    /// Returns the usage above which a measurement counts as a breach of `limit`. ext4 exceeds a
+    /// quota by the blocks that describe a file's extents, which must not end a task.
     pub(super) fn tolerated(&self, limit: Usage) -> Usage {
         match self.project {
             Some(_) => limit + Usage { bytes: (1 << 20) + limit.bytes / 64, inodes: 16 },

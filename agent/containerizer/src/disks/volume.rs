@@ -1,7 +1,8 @@
 //! The disk usage and the limit of one persistent or named volume.
 //!
-//! A container is never ended for data that it found in a volume, only for adding to that data. So the owner of an
-//! overfull volume can start a task that cleans up. [`Overfills`] limits such starts.
+//! A container is never ended for data that it found in a volume, only for adding to that data. So
+//! the owner of an overfull volume can start a task that cleans up. [`Overfills`] limits such
+//! starts.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -21,9 +22,11 @@ use super::pace::Pace;
 use super::tree::Tree;
 use crate::isolators::memory_bytes;
 
-/// Usage of a volume, in percent of its size, above which the agent warns. `mezzo status` warns at the same level.
+/// Usage of a volume, in percent of its size, above which the agent warns. `mezzo status` warns at
+/// the same level.
 const WARNING_PERCENT: u64 = 85;
-/// Maximum number of files that a launch visits in a volume. A larger volume is measured after the launch.
+/// Maximum number of files that a launch visits in a volume. A larger volume is measured after the
+/// launch.
 const LAUNCH_VISITS_MAX: u32 = 10_000;
 
 /// The state of a volume, for statistics and lists.
@@ -133,15 +136,16 @@ impl Volume {
         }
     }
 
-    /// Marks the volume as in use. Call [`begin_use`](Self::begin_use) before the container can write.
+    /// Marks the volume as in use. Call [`begin_use`](Self::begin_use) before the container can
+    /// write.
     pub(super) fn add_user(&self, id: &ContainerId, breach: Option<BreachSignal>) {
         let mut state = self.state.lock();
         let user = state.users.entry(id.clone()).or_default();
         user.breach = user.breach.take().or(breach);
     }
 
-    /// Sets the quota, and notes the usage that a new user finds. Blocks. Fails if the user may not write to the full
-    /// volume.
+    /// Sets the quota, and notes the usage that a new user finds. Blocks. Fails if the user may not
+    /// write to the full volume.
     pub(super) fn begin_use(
         &self,
         id: &ContainerId,
@@ -168,7 +172,8 @@ impl Volume {
         Ok(())
     }
 
-    /// Like [`begin_use`](Self::begin_use), for a container that has survived a restart of the agent.
+    /// Like [`begin_use`](Self::begin_use), for a container that has survived a restart of the
+    /// agent.
     pub(super) fn resume_use(&self, id: &ContainerId) {
         self.tree.get_or_init(|| Tree::recover(&self.file_system, &self.path));
         self.set_baseline(id, None);
@@ -196,7 +201,8 @@ impl Volume {
         }
     }
 
-    /// Returns the amounts beyond the volume's size that were added on one file system while a container could write.
+    /// Returns the amounts beyond the volume's size that were added on one file system while a
+    /// container could write.
     pub(super) fn excess(
         &self,
         id: &ContainerId,
@@ -234,8 +240,8 @@ impl Volume {
         tree
     }
 
-    /// Gives a project only to an empty volume. Existing symbolic links cannot be added to a project, and could no
-    /// longer be renamed.
+    /// Gives a project only to an empty volume. Existing symbolic links cannot be added to a
+    /// project, and could no longer be renamed.
     fn open_tree(&self) -> Tree {
         let tree = Tree::recover(&self.file_system, &self.path);
         let needs_project =
@@ -248,7 +254,8 @@ impl Volume {
         tree
     }
 
-    /// Stores the result of a measurement that began at `started`, and ends the users that have overfilled the volume.
+    /// Stores the result of a measurement that began at `started`, and ends the users that have
+    /// overfilled the volume.
     fn record(&self, tree: &Tree, mut used: Usage, started: Instant) {
         let (limit, subject) = (self.limit(), format!("the volume '{}'", self.usage().name));
         let mut state = self.state.lock();

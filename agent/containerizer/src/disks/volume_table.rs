@@ -64,7 +64,8 @@ impl VolumeTable {
         self.entries.lock().volumes.values().cloned().collect()
     }
 
-    /// Returns the volume of a container's `resource`, or `None` if that is not a persistent volume.
+    /// Returns the volume of a container's `resource`, or `None` if that is not a persistent
+    /// volume.
     pub(super) fn persistent(&self, resource: &Resource) -> Option<Arc<Volume>> {
         resource.persistence_id()?;
         let path = locate(&self.work_dir, resource).ok()?.path;
@@ -109,7 +110,8 @@ impl VolumeTable {
         Ok(volume)
     }
 
-    /// Ends a container's use of a volume. Forgets a named volume that a failed launch has not created. Blocks.
+    /// Ends a container's use of a volume. Forgets a named volume that a failed launch has not
+    /// created. Blocks.
     pub(super) fn release(&self, volume: &Volume, user: &ContainerId) {
         let is_missing = !volume.is_persistent() && !volume.path.exists();
         let mut entries = self.entries.lock();

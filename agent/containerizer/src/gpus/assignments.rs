@@ -1,8 +1,8 @@
 //! Tracks which container holds each GPU.
 //!
-//! A container holds its GPUs until all its processes are gone. The master frees a task's resources slightly earlier,
-//! when it learns that the task ended. So a GPU can be assigned to a new container while the previous holder is being
-//! destroyed; the new container then waits.
+//! A container holds its GPUs until all its processes are gone. The master frees a task's resources
+//! slightly earlier, when it learns that the task ended. So a GPU can be assigned to a new
+//! container while the previous holder is being destroyed; the new container then waits.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -21,7 +21,8 @@ pub struct NotEnoughGpus {
 #[derive(Debug)]
 struct Slot {
     id: String,
-    /// False for a GPU that a recovered container holds but the agent no longer offers. Such a GPU is never assigned again.
+    /// False for a GPU that a recovered container holds but the agent no longer offers. Such a GPU
+    /// is never assigned again.
     assignable: bool,
     /// The current holder, followed by the waiting containers.
     containers: VecDeque<ContainerId>,
@@ -42,8 +43,8 @@ impl Assignments {
         Assignments { slots: ids.into_iter().map(slot).collect(), ending: BTreeSet::new() }
     }
 
-    /// Assigns `wanted` GPUs to a container and returns their ids. Assigns none and fails if too few are free. If the
-    /// container already has GPUs, returns those and ignores `wanted`.
+    /// Assigns `wanted` GPUs to a container and returns their ids. Assigns none and fails if too
+    /// few are free. If the container already has GPUs, returns those and ignores `wanted`.
     pub(super) fn assign(
         &mut self,
         container: &ContainerId,
@@ -64,15 +65,16 @@ impl Assignments {
         if free.len() < wanted {
             return Err(NotEnoughGpus { wanted, free: free.len(), all });
         }
-        // Prefer the GPUs with the fewest waiting containers. The sort is stable, so ties keep their order.
+        // Prefer the GPUs with the fewest waiting containers. The sort is stable, so ties keep
+        // their order.
         free.sort_by_key(|slot| slot.containers.len());
         let mut chosen: Vec<&mut Slot> = free.into_iter().take(wanted).collect();
         chosen.iter_mut().for_each(|slot| slot.containers.push_back(container.clone()));
         Ok(self.gpus_of(container))
     }
 
-    /// Changes the number of a running container's GPUs to `wanted`. When the number shrinks, the container keeps the
-    /// GPUs that come first in the inventory.
+    /// Changes the number of a running container's GPUs to `wanted`. When the number shrinks, the
+    /// container keeps the GPUs that come first in the inventory.
     pub(super) fn resize(
         &mut self,
         container: &ContainerId,
@@ -86,8 +88,8 @@ impl Assignments {
             }
             return Ok(self.gpus_of(container));
         }
-        // Add only GPUs that no other container holds or waits for. Unlike a launch, a running container cannot wait
-        // for a GPU to be released.
+        // Add only GPUs that no other container holds or waits for. Unlike a launch, a running
+        // container cannot wait for a GPU to be released.
         let missing = wanted - held.len();
         let all = self.slots.iter().filter(|slot| slot.assignable).count();
         let is_unassigned = |slot: &&mut Slot| slot.assignable && slot.containers.is_empty();
@@ -103,8 +105,9 @@ impl Assignments {
 
     /// Assigns the GPUs `ids` to a container again after a restart of the agent.
     ///
-    /// Each GPU has a queue of containers, and only the first container may use the GPU. If `started` is true,
-    /// `container` may already be using the GPUs, so it goes to the front of their queues.
+    /// Each GPU has a queue of containers, and only the first container may use the GPU. If
+    /// `started` is true, `container` may already be using the GPUs, so it goes to the front of
+    /// their queues.
     pub(super) fn recover(&mut self, container: &ContainerId, ids: &[String], started: bool) {
         for id in ids {
             let existing = self.slots.iter().position(|slot| slot.id == *id);
@@ -128,7 +131,8 @@ impl Assignments {
         self.slots.iter().filter(is_assigned).map(|slot| slot.id.clone()).collect()
     }
 
-    /// Returns whether all GPUs of a container are ready for it, because no earlier container still uses them.
+    /// Returns whether all GPUs of a container are ready for it, because no earlier container still
+    /// uses them.
     pub(super) fn is_ready(&self, container: &ContainerId) -> bool {
         let slots = self.slots.iter().filter(|slot| slot.containers.contains(container));
         slots.into_iter().all(|slot| slot.containers.front() == Some(container))

@@ -77,7 +77,8 @@ pub(crate) struct CdiSelection {
 }
 
 impl CdiSelection {
-    /// Reads the specifications anew, because each upgrade of the driver changes them. Blocks briefly.
+    /// Reads the specifications anew, because each upgrade of the driver changes them. Blocks
+    /// briefly.
     pub(crate) fn read(directories: &[PathBuf], gpus: &[&Gpu]) -> CdiSelection {
         let specifications = Vec::from_iter(
             directories.iter().rev().flat_map(|directory| read_directory(directory)),
@@ -109,8 +110,9 @@ impl CdiSelection {
 }
 
 impl Specification {
-    /// Finds the entry by the GPU's device number, because each vendor has its own names. Of several entries it takes the
-    /// smallest: the larger ones are groups of GPUs, or partitions with further devices.
+    /// Finds the entry by the GPU's device number, because each vendor has its own names. Of
+    /// several entries it takes the smallest: the larger ones are groups of GPUs, or partitions
+    /// with further devices.
     fn edits_for(&self, gpu: &Gpu) -> Option<[&Edits; 2]> {
         let has_gpu = |edits: &&Edits| {
             edits.device_nodes.iter().any(|node| node.device() == Some(gpu.device))

@@ -12,7 +12,8 @@ use super::{GpuDevicesError, Inventory, named, nvml};
 pub struct GpuOptions {
     /// `--gpu-devices`: one device node per GPU. If set, NVML is not used.
     pub devices: Vec<PathBuf>,
-    /// `--nvml-library`: path of the NVML library. With `None`, the dynamic loader searches for the library.
+    /// `--nvml-library`: path of the NVML library. With `None`, the dynamic loader searches for the
+    /// library.
     pub nvml_library: Option<PathBuf>,
 }
 
@@ -32,8 +33,8 @@ pub enum DiscoverError {
     Timeout(u64),
 }
 
-/// Discovers the GPUs. If NVML is missing or fails, logs that and returns an empty inventory. Can block for seconds
-/// while the driver wakes up.
+/// Discovers the GPUs. If NVML is missing or fails, logs that and returns an empty inventory. Can
+/// block for seconds while the driver wakes up.
 pub fn discover(options: &GpuOptions) -> Result<Inventory, DiscoverError> {
     if !options.devices.is_empty() {
         let inventory =

@@ -1,7 +1,8 @@
 //! Translates the edits of CDI specifications into mounts and links.
 //!
-//! Hooks are never executed: they would run as root of the host on the files of an untrusted image. The two hooks of
-//! NVIDIA that libraries depend on, `create-symlinks` and `update-ldcache`, are replaced by links.
+//! Hooks are never executed: they would run as root of the host on the files of an untrusted image.
+//! The two hooks of NVIDIA that libraries depend on, `create-symlinks` and `update-ldcache`, are
+//! replaced by links.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -12,7 +13,8 @@ use mezzo_agent_container::{Link, Mount, MountSource, path_bytes};
 
 use super::cdi::Edits;
 
-/// Directory with a link to each library of the driver. Mesos uses the same path, and CUDA's images expect it.
+/// Directory with a link to each library of the driver. Mesos uses the same path, and CUDA's images
+/// expect it.
 const LIBRARY_DIRECTORY: &str = "/usr/local/nvidia/lib64";
 
 /// The part of the host's GPU driver that a container with an image receives.
@@ -107,8 +109,9 @@ fn hook_values<'a>(
         .map(|pair| pair[1].as_str())
 }
 
-/// The names and targets of the symbolic links in directories of the host. A specification lists `libcuda.so.550.1`, but
-/// programs load `libcuda.so.1`, a link that `ldconfig` has created beside it.
+/// The names and targets of the symbolic links in directories of the host. A specification lists
+/// `libcuda.so.550.1`, but programs load `libcuda.so.1`, a link that `ldconfig` has created beside
+/// it.
 #[derive(Default)]
 struct HostLinks(BTreeMap<PathBuf, Vec<(OsString, PathBuf)>>);
 

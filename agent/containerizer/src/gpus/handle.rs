@@ -24,17 +24,17 @@ struct Inner {
 }
 
 impl Gpus {
-    /// Makes the first `offered` GPUs of the inventory available to containers. GPUs are assigned in the order of the
-    /// inventory.
+    /// Makes the first `offered` GPUs of the inventory available to containers. GPUs are assigned
+    /// in the order of the inventory.
     pub fn new(inventory: Inventory, offered: usize) -> Self {
         let ids = inventory.gpus().iter().take(offered).map(|gpu| gpu.id.clone());
         let assignments = Mutex::new(Assignments::new(ids));
         Gpus { inner: Arc::new(Inner { inventory, assignments, changed: Notify::new() }) }
     }
 
-    /// Assigns `wanted` GPUs to a container and returns their ids. A container that already has GPUs keeps those. No
-    /// other container can use the GPUs until they are released, but other containers can queue for them once this
-    /// container is being destroyed.
+    /// Assigns `wanted` GPUs to a container and returns their ids. A container that already has
+    /// GPUs keeps those. No other container can use the GPUs until they are released, but other
+    /// containers can queue for them once this container is being destroyed.
     pub fn assign(
         &self,
         container: &ContainerId,
@@ -49,7 +49,8 @@ impl Gpus {
         Ok(gpus)
     }
 
-    /// Changes the number of a running container's GPUs to `wanted`. On failure the container keeps its GPUs.
+    /// Changes the number of a running container's GPUs to `wanted`. On failure the container keeps
+    /// its GPUs.
     pub fn resize(
         &self,
         container: &ContainerId,
@@ -63,8 +64,8 @@ impl Gpus {
         Ok(gpus)
     }
 
-    /// Assigns the GPUs `ids` to a container again after a restart of the agent. `started` means that the container may
-    /// have processes.
+    /// Assigns the GPUs `ids` to a container again after a restart of the agent. `started` means
+    /// that the container may have processes.
     pub(crate) fn recover(&self, container: &ContainerId, ids: &[String], started: bool) {
         let mut gpus = Vec::new();
         for id in ids {
@@ -91,8 +92,8 @@ impl Gpus {
         self.inner.inventory.find(id)
     }
 
-    /// Waits until the container can use all GPUs that were assigned to it. A container that is being destroyed may
-    /// still hold some of those GPUs. Cancel-safe.
+    /// Waits until the container can use all GPUs that were assigned to it. A container that is
+    /// being destroyed may still hold some of those GPUs. Cancel-safe.
     pub(crate) async fn wait_until_ready(&self, container: &ContainerId) {
         loop {
             let mut changed = std::pin::pin!(self.inner.changed.notified());
@@ -116,7 +117,8 @@ impl Gpus {
         self.inner.assignments.lock().mark_ending(container);
     }
 
-    /// Releases a container's GPUs. Call it after the container is destroyed and its checkpoint record is deleted.
+    /// Releases a container's GPUs. Call it after the container is destroyed and its checkpoint
+    /// record is deleted.
     pub(crate) fn release(&self, container: &ContainerId) {
         if self.inner.assignments.lock().release(container) {
             self.inner.changed.notify_waiters();

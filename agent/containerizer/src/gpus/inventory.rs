@@ -6,7 +6,8 @@ use mezzo_agent_accounting::{Access, Device, DeviceKind};
 
 use crate::host::device_node::device_at;
 
-/// The GPU's vendor, as far as known. Determines the environment variables that announce the GPU to a task.
+/// The GPU's vendor, as far as known. Determines the environment variables that announce the GPU to
+/// a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Vendor {
     /// Detected by NVML, so CUDA and NVIDIA's container tools understand the GPU's id.
@@ -18,7 +19,8 @@ pub enum Vendor {
 /// One GPU.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gpu {
-    /// The NVML UUID (`GPU-…`), or the node's path for a GPU from `--gpu-devices`. Stable across restarts.
+    /// The NVML UUID (`GPU-…`), or the node's path for a GPU from `--gpu-devices`. Stable across
+    /// restarts.
     pub id: String,
     /// Device node, such as `/dev/nvidia0`.
     pub path: PathBuf,
@@ -44,7 +46,8 @@ pub struct Inventory {
 }
 
 impl Inventory {
-    /// Builds an inventory. GPUs with a duplicate id or device are left out and returned separately.
+    /// Builds an inventory. GPUs with a duplicate id or device are left out and returned
+    /// separately.
     pub(crate) fn new(found: Vec<Gpu>) -> (Self, Vec<Gpu>) {
         let mut gpus: Vec<Gpu> = Vec::new();
         let mut duplicates = Vec::new();
@@ -70,7 +73,8 @@ impl Inventory {
         self.gpus.is_empty()
     }
 
-    /// Finds a GPU by id. If `id` is a path, it also matches a GPU whose configured path leads to the same device.
+    /// Finds a GPU by id. If `id` is a path, it also matches a GPU whose configured path leads to
+    /// the same device.
     pub fn find(&self, id: &str) -> Option<&Gpu> {
         let by_id = self.gpus.iter().find(|gpu| gpu.id == id);
         by_id.or_else(|| {

@@ -1,5 +1,5 @@
-//! Detects GPUs with the NVIDIA Management Library (NVML). The library ships with the driver and is loaded at startup;
-//! without it no GPUs are detected.
+//! Detects GPUs with the NVIDIA Management Library (NVML). The library ships with the driver and is
+//! loaded at startup; without it no GPUs are detected.
 
 use std::ffi::OsStr;
 use std::path::Path;
@@ -27,8 +27,8 @@ pub(super) enum NvmlOutcome {
     Failed(NvmlError),
 }
 
-/// Queries the library at `path`, or the default library. `nodes` is the directory of the device nodes. Can take
-/// seconds while the driver wakes up.
+/// Queries the library at `path`, or the default library. `nodes` is the directory of the device
+/// nodes. Can take seconds while the driver wakes up.
 pub(super) fn query(path: Option<&OsStr>, nodes: &Path) -> NvmlOutcome {
     let path = path.unwrap_or(OsStr::new(LIBRARY));
     match list(path, nodes) {
@@ -59,8 +59,8 @@ fn list(path: &OsStr, nodes: &Path) -> Result<Vec<Gpu>, NvmlError> {
     }
     let mut gpus = Vec::new();
     for index in 0..count.min(GPUS_MAX) {
-        // Skip a GPU that cannot be queried, for example after a hardware failure, so that the remaining GPUs stay
-        // usable.
+        // Skip a GPU that cannot be queried, for example after a hardware failure, so that the
+        // remaining GPUs stay usable.
         match gpu(&library, index, nodes) {
             Ok(gpu) => gpus.extend(gpu),
             Err(error) => {
@@ -89,7 +89,8 @@ fn gpu(library: &Nvml, index: u32, nodes: &Path) -> Result<Option<Gpu>, NvmlErro
     }
 }
 
-/// Returns whether the library is missing. Only the loader's message distinguishes that from a corrupt file.
+/// Returns whether the library is missing. Only the loader's message distinguishes that from a
+/// corrupt file.
 fn is_absent(error: &NvmlError, path: &OsStr) -> bool {
     let missing_message =
         format!("{}: cannot open shared object file: No such file", path.to_string_lossy());

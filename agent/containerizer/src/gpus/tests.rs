@@ -106,8 +106,8 @@ fn builds_inventory_from_gpu_devices_flag() {
     assert_eq!(ids, [paths[0].to_str().unwrap(), paths[1].to_str().unwrap()]);
     assert_eq!(inventory.gpus()[1].device, Device::character(NVIDIA, 241, Access::READ_WRITE));
 
-    // A symbolic link to the device finds the same GPU. So a GPU id that the agent has stored stays valid if the
-    // operator later configures another path to that device.
+    // A symbolic link to the device finds the same GPU. So a GPU id that the agent has stored stays
+    // valid if the operator later configures another path to that device.
     let link = directory.path().join("link");
     std::os::unix::fs::symlink(&paths[1], &link).expect("links");
     assert_eq!(inventory.find(link.to_str().unwrap()), Some(&inventory.gpus()[1]));
@@ -156,8 +156,8 @@ fn gpu_is_exclusive_until_released() {
     let error = gpus.assign(&three, 1).expect_err("no GPU should be free");
     assert_eq!(error.to_string(), "1 GPUs were requested, but only 0 of 3 are free");
     assert_eq!(gpus.gpus_of(&three), [""; 0]);
-    // The master may give an ended task's GPU to a new task while the old container is still being destroyed. So
-    // `three` is assigned GPU "a", but has to wait until `one` releases it.
+    // The master may give an ended task's GPU to a new task while the old container is still being
+    // destroyed. So `three` is assigned GPU "a", but has to wait until `one` releases it.
     gpus.mark_ending(&one);
     assert_eq!(gpus.assign(&three, 1), Ok(vec!["a".to_owned()]));
     assert!(!gpus.is_ready(&three) && gpus.is_ready(&one));
@@ -177,8 +177,8 @@ fn gpu_is_exclusive_until_released() {
 fn recovers_assignments_from_records() {
     let [running, waiting, new] = ["z-runs", "a-waited", "new"].map(ContainerId::from);
     let mut gpus = assignments(&["a", "b"]);
-    // Two recovered containers claim GPU "a". The container that had started gets the GPU, even though it is recovered
-    // second.
+    // Two recovered containers claim GPU "a". The container that had started gets the GPU, even
+    // though it is recovered second.
     gpus.recover(&waiting, &["a".to_owned()], false);
     gpus.recover(&running, &["a".to_owned(), "gone".to_owned()], true);
     assert!(gpus.is_ready(&running) && !gpus.is_ready(&waiting));
@@ -207,7 +207,8 @@ async fn next_container_waits_until_gpu_is_released() {
 }
 
 proptest! {
-    /// Live containers never share a GPU, and assignments are all or nothing, in any order of events.
+    /// Live containers never share a GPU, and assignments are all or nothing, in any order of
+    /// events.
     #[test]
     fn live_containers_never_share_gpu(steps in proptest::collection::vec((0..3, 0..6usize, 1..4usize), 1..60)) {
         let mut gpus = assignments(&["a", "b", "c", "d"]);

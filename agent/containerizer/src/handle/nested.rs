@@ -19,13 +19,15 @@ impl Containerizer {
         self.shared.containers.get(container)
     }
 
-    /// Starts a command in a running container, with the user, environment and restrictions of its launch.
+    /// Starts a command in a running container, with the user, environment and restrictions of its
+    /// launch.
     pub async fn exec(&self, container: &ContainerId, spec: ExecSpec) -> Result<Exec, ExecError> {
         Exec::start(&self.shared, container, spec).await
     }
 
-    /// Creates a stream for the output of a new container in `parent`. Also returns the container's end, for
-    /// [`launch_with_output`](Self::launch_with_output). The stream counts as a command of [`exec`](Self::exec).
+    /// Creates a stream for the output of a new container in `parent`. Also returns the container's
+    /// end, for [`launch_with_output`](Self::launch_with_output). The stream counts as a command of
+    /// [`exec`](Self::exec).
     pub async fn output_stream(
         &self,
         parent: &ContainerId,
@@ -33,8 +35,8 @@ impl Containerizer {
         OutputStream::pair(&self.shared, parent).await
     }
 
-    /// Returns the counter of the output that the file `name` of a container lacks. Returns `None` unless the file is
-    /// `stdout` or `stderr`.
+    /// Returns the counter of the output that the file `name` of a container lacks. Returns `None`
+    /// unless the file is `stdout` or `stderr`.
     pub fn dropped_output(&self, container: &ContainerId, name: &str) -> Option<DroppedOutput> {
         DroppedOutput::new(self.shared.exit_path(container), name)
     }
@@ -50,8 +52,8 @@ impl Containerizer {
         context.input.then(|| Input::of_init(process, context.terminal)).transpose()
     }
 
-    /// Diverts a container's events to the returned channel, until [`forget`](Self::forget). Call it before the
-    /// container is launched or recovered.
+    /// Diverts a container's events to the returned channel, until [`forget`](Self::forget). Call
+    /// it before the container is launched or recovered.
     pub fn subscribe(&self, container: ContainerId) -> mpsc::Receiver<ContainerEvent> {
         self.shared.events.subscribe(container)
     }
@@ -63,12 +65,14 @@ impl Containerizer {
         }
     }
 
-    /// Charges the sandbox of a destroyed container to the parent. A restarted agent must call this again.
+    /// Charges the sandbox of a destroyed container to the parent. A restarted agent must call this
+    /// again.
     pub async fn keep_sandbox(&self, container: &ContainerId, sandbox: &Path) {
         self.shared.disks.charge(container, sandbox).await;
     }
 
-    /// Deletes the sandbox of a destroyed container in the background, and stops charging it to the parent.
+    /// Deletes the sandbox of a destroyed container in the background, and stops charging it to the
+    /// parent.
     pub fn remove_sandbox(&self, container: &ContainerId, sandbox: &Path) {
         self.shared.sandboxes.expire(sandbox);
         self.shared.disks.discharge(container);

@@ -42,7 +42,8 @@ pub(crate) fn device_at(path: &Path, access: Access) -> Result<Device, NodeError
     Ok(Device { kind, major, minor: Some(minor), access })
 }
 
-/// Returns whether a resolved path is in `/dev`, excluding the subdirectories in which tasks can create files.
+/// Returns whether a resolved path is in `/dev`, excluding the subdirectories in which tasks can
+/// create files.
 pub(crate) fn is_in_device_directory(path: &Path) -> bool {
     path.starts_with("/dev")
         && !["/dev/shm", "/dev/mqueue", "/dev/pts"].iter().any(|shared| path.starts_with(shared))

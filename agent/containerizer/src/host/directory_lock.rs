@@ -11,8 +11,8 @@ use nix::fcntl::{Flock, FlockArg};
 /// Pause between two attempts. The kernel has no call that waits for a lock with a time limit.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// Locks a directory for this process. Returns `None` if another process still has the lock after `timeout`. Every
-/// user who can open the directory can lock it.
+/// Locks a directory for this process. Returns `None` if another process still has the lock after
+/// `timeout`. Every user who can open the directory can lock it.
 pub(crate) fn lock_directory(path: &Path, timeout: Duration) -> io::Result<Option<Flock<File>>> {
     let deadline = Instant::now() + timeout;
     let mut directory = File::open(path)?;

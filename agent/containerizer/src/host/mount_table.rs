@@ -23,7 +23,8 @@ pub(crate) struct Mount<'a> {
     pub(crate) super_options: &'a str,
 }
 
-/// Returns the mounts of a table. The table is not text: any user can give a FUSE mount a path that is not UTF-8.
+/// Returns the mounts of a table. The table is not text: any user can give a FUSE mount a path that
+/// is not UTF-8.
 pub(crate) fn mounts(table: &[u8]) -> impl Iterator<Item = Mount<'_>> {
     table.split(|&byte| byte == b'\n').filter_map(parse_line)
 }
@@ -42,7 +43,8 @@ fn parse_line(line: &[u8]) -> Option<Mount<'_>> {
     Some(Mount { id, device, root, mount_point, is_read_only, kind, super_options })
 }
 
-/// Decodes a path in which the kernel has escaped space, tab, newline and backslash as three octal digits.
+/// Decodes a path in which the kernel has escaped space, tab, newline and backslash as three octal
+/// digits.
 fn unescape(mut field: &[u8]) -> PathBuf {
     let octal = |digits| u8::from_str_radix(str::from_utf8(digits).ok()?, 8).ok();
     let mut path = Vec::with_capacity(field.len());

@@ -1,15 +1,18 @@
-//! Creates and checks directories that every user may traverse, so that tasks can reach their files below them.
+//! Creates and checks directories that every user may traverse, so that tasks can reach their files
+//! below them.
 
 use std::fs::{self, DirBuilder, Permissions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-/// Mode of a directory that all users may enter. Only root may list the directory, because its entries can reveal task ids.
+/// Mode of a directory that all users may enter. Only root may list the directory, because its
+/// entries can reveal task ids.
 const MODE: u32 = 0o711;
 
-/// Creates a directory and its missing parents, like `mkdir -p`. All users can traverse them regardless of the agent's
-/// umask; otherwise tasks could not open their sandbox files by absolute path.
+/// Creates a directory and its missing parents, like `mkdir -p`. All users can traverse them
+/// regardless of the agent's umask; otherwise tasks could not open their sandbox files by absolute
+/// path.
 pub fn create_traversable(path: &Path) -> io::Result<()> {
     match DirBuilder::new().mode(MODE).create(path) {
         Ok(()) => fs::set_permissions(path, Permissions::from_mode(MODE)),
@@ -33,7 +36,8 @@ pub(crate) fn make_traversable(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns the first directory on the way to `path` that other users have no permission to traverse.
+/// Returns the first directory on the way to `path` that other users have no permission to
+/// traverse.
 pub fn untraversable_ancestor(path: &Path) -> Option<PathBuf> {
     let ancestors: Vec<&Path> = path.ancestors().collect();
     let is_closed = |path: &&&Path| {

@@ -1,8 +1,9 @@
 //! Looks up a path that a task controls, with a limit on the work.
 //!
-//! In one lookup, the kernel follows up to 40 symbolic links of about 2000 components each, and checks the ACL of a
-//! directory at every component. A task can choose both the links and the ACL, so that one `open` takes many seconds
-//! and cannot be cancelled. This module therefore resolves the links itself, and limits the number of components.
+//! In one lookup, the kernel follows up to 40 symbolic links of about 2000 components each, and
+//! checks the ACL of a directory at every component. A task can choose both the links and the ACL,
+//! so that one `open` takes many seconds and cannot be cancelled. This module therefore resolves
+//! the links itself, and limits the number of components.
 
 use std::ffi::OsString;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -12,8 +13,8 @@ use nix::errno::Errno;
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2, readlinkat};
 use nix::sys::statfs::{PROC_SUPER_MAGIC, fstatfs};
 
-/// Maximum number of components to look up for one path, including those in the targets of symbolic links. Ordinary
-/// paths need less than a quarter of this.
+/// Maximum number of components to look up for one path, including those in the targets of symbolic
+/// links. Ordinary paths need less than a quarter of this.
 pub(crate) const COMPONENTS_MAX: usize = 128;
 
 /// The symbolic links that a lookup follows.
@@ -30,8 +31,8 @@ pub(crate) enum Links {
 /// Opens `path` with `O_PATH`. A relative path starts at `directory`.
 ///
 /// # Errors
-/// Fails with `ELOOP` if the path needs more than [`COMPONENTS_MAX`] lookups or has a forbidden link, and with `EXDEV`
-/// if it leaves a directory that it must stay below.
+/// Fails with `ELOOP` if the path needs more than [`COMPONENTS_MAX`] lookups or has a forbidden
+/// link, and with `EXDEV` if it leaves a directory that it must stay below.
 pub(crate) fn open_path(
     directory: BorrowedFd<'_>,
     path: &Path,
@@ -43,8 +44,8 @@ pub(crate) fn open_path(
     let (mut current, mut current_path) = (None::<OwnedFd>, PathBuf::from("."));
     while let Some(name) = components.remaining.pop() {
         if links != Links::Anywhere && name == ".." {
-            // Do not follow `..`, because the task may have moved the current directory meanwhile. Open the parent by
-            // its path from `directory` instead.
+            // Do not follow `..`, because the task may have moved the current directory meanwhile.
+            // Open the parent by its path from `directory` instead.
             if current_path == Path::new(".") {
                 return Err(Errno::EXDEV);
             }
@@ -58,7 +59,8 @@ pub(crate) fn open_path(
             continue;
         }
         let parent = current.as_ref().map_or(directory, AsFd::as_fd);
-        // Open all components but the last with `O_DIRECTORY`. Otherwise the kernel would not trigger automounts.
+        // Open all components but the last with `O_DIRECTORY`. Otherwise the kernel would not
+        // trigger automounts.
         let flags =
             if components.remaining.is_empty() { OFlag::empty() } else { OFlag::O_DIRECTORY };
         match open_without_links(parent, Path::new(&name), flags, links) {
@@ -98,8 +100,8 @@ impl Components {
     }
 }
 
-/// Opens `path` with `O_PATH`, without following symbolic links. If the path has a link, fails with `ELOOP`, or with
-/// `EACCES` if the sysctl `fs.protected_symlinks` forbids following the link.
+/// Opens `path` with `O_PATH`, without following symbolic links. If the path has a link, fails with
+/// `ELOOP`, or with `EACCES` if the sysctl `fs.protected_symlinks` forbids following the link.
 fn open_without_links(
     directory: BorrowedFd<'_>,
     path: &Path,

@@ -1,7 +1,8 @@
 //! Finds the host's mounts of procfs outside of `/proc`, such as the one in a chroot.
 //!
-//! These mounts show the processes of all containers. Through `PID/cwd` and `PID/environ`, a task could read the
-//! sandboxes and secrets of other tasks of the same user, so the agent hides the mounts from tasks.
+//! These mounts show the processes of all containers. Through `PID/cwd` and `PID/environ`, a task
+//! could read the sandboxes and secrets of other tasks of the same user, so the agent hides the
+//! mounts from tasks.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -40,8 +41,8 @@ impl ProcMounts {
         Ok(cache.insert(mount_points).clone())
     }
 
-    /// Returns whether a recursive bind mount of `path`, which has no symbolic links, would show processes of the host.
-    /// Other parts of procfs, such as `/proc/sys`, do not.
+    /// Returns whether a recursive bind mount of `path`, which has no symbolic links, would show
+    /// processes of the host. Other parts of procfs, such as `/proc/sys`, do not.
     pub(crate) fn shows_processes(&self, path: &Path) -> io::Result<bool> {
         let is_pid = |name: &OsStr| name.as_encoded_bytes().iter().all(u8::is_ascii_digit);
         let mut mount_points = self.mount_points()?.into_iter().chain(["/proc".into()]);

@@ -1,6 +1,7 @@
 //! Creates the user namespaces of containers with an image.
 //!
-//! Containers do not share a user namespace, so that the capabilities of one container give it no power over another.
+//! Containers do not share a user namespace, so that the capabilities of one container give it no
+//! power over another.
 
 use std::hash::{BuildHasher, RandomState};
 use std::io;
@@ -19,13 +20,15 @@ pub(crate) struct UserNamespaces {
 impl UserNamespaces {
     /// Returns a user namespace that no container has used.
     pub(crate) fn take(&self) -> io::Result<OwnedFd> {
-        // Do not wait for a refill in progress, so that concurrent launches create their namespaces in parallel.
+        // Do not wait for a refill in progress, so that concurrent launches create their namespaces
+        // in parallel.
         let spare = self.spare.try_lock().and_then(|mut spare| spare.take());
         spare.map_or_else(create, Ok)
     }
 
-    /// Creates the user namespace for the next container, unless it exists or another thread is creating it. Ignores a
-    /// failure, because [`take`](Self::take) then tries again and reports the error.
+    /// Creates the user namespace for the next container, unless it exists or another thread is
+    /// creating it. Ignores a failure, because [`take`](Self::take) then tries again and reports
+    /// the error.
     pub(crate) fn refill(&self) {
         if let Some(mut spare) = self.spare.try_lock()
             && spare.is_none()
@@ -36,9 +39,9 @@ impl UserNamespaces {
 }
 
 fn create() -> io::Result<OwnedFd> {
-    // Choose the user id that owns the namespace at random, so that the agent need not remember which ids are in use.
-    // If two containers get the same owner, they merely share the kernel's per-user limits, such as the number of
-    // inotify instances.
+    // Choose the user id that owns the namespace at random, so that the agent need not remember
+    // which ids are in use. If two containers get the same owner, they merely share the kernel's
+    // per-user limits, such as the number of inotify instances.
     let owner = namespace_owner(RandomState::new().hash_one(()) as u32);
     create_user_namespace(owner, HOST_ID_OF_ROOT, MAPPED_IDS)
 }

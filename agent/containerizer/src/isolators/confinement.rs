@@ -1,15 +1,17 @@
-//! `confinement`: drops capabilities, makes kernel settings read-only, and hides the files of the agent and of other
-//! containers.
+//! `confinement`: drops capabilities, makes kernel settings read-only, and hides the files of the
+//! agent and of other containers.
 
 use mezzo_types::capability_bit;
 
 use super::{BoxError, ContainerDemand, IsolationPlan, Isolator};
 
-/// Docker's default capabilities without `NET_RAW`, with which a task could read all network traffic of the host.
+/// Docker's default capabilities without `NET_RAW`, with which a task could read all network
+/// traffic of the host.
 pub const DEFAULT_CAPABILITIES: &str = "AUDIT_WRITE,CHOWN,DAC_OVERRIDE,FOWNER,FSETID,KILL,MKNOD,NET_BIND_SERVICE,\
                                         SETFCAP,SETGID,SETPCAP,SETUID,SYS_CHROOT";
 
-/// An invalid list of capabilities. Each message includes its cause, because clap prints no sources.
+/// An invalid list of capabilities. Each message includes its cause, because clap prints no
+/// sources.
 #[derive(Debug, thiserror::Error)]
 pub enum CapabilitiesError {
     #[error(transparent)]

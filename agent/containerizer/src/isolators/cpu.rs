@@ -1,5 +1,5 @@
-//! The `cpu` isolator. It gives a container a CPU weight, which matters only under contention, and optionally a CPU
-//! quota, which also applies on an idle machine.
+//! The `cpu` isolator. It gives a container a CPU weight, which matters only under contention, and
+//! optionally a CPU quota, which also applies on an idle machine.
 
 use async_trait::async_trait;
 
@@ -7,15 +7,16 @@ use super::{BoxError, ContainerDemand, IsolationPlan, Isolator};
 use crate::Container;
 use crate::cgroups::{Controller, CpuLimits, Usage};
 
-/// Sets the CPU weight from the requested `cpus`. Sets the quota from the task's CPU limit. If the task specifies no
-/// limit and `hard_limit` is set, the quota equals the requested `cpus`.
+/// Sets the CPU weight from the requested `cpus`. Sets the quota from the task's CPU limit. If the
+/// task specifies no limit and `hard_limit` is set, the quota equals the requested `cpus`.
 #[derive(Debug)]
 pub struct CpuIsolator {
     hard_limit: bool,
 }
 
 impl CpuIsolator {
-    /// Creates the isolator. Without `hard_limit`, only tasks with an explicit CPU limit get a quota.
+    /// Creates the isolator. Without `hard_limit`, only tasks with an explicit CPU limit get a
+    /// quota.
     pub fn new(hard_limit: bool) -> Self {
         CpuIsolator { hard_limit }
     }

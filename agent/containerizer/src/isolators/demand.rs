@@ -56,8 +56,8 @@ pub enum DemandError {
 }
 
 impl ContainerDemand {
-    /// Combines a container's requested `resources` with its upper `limits`. `limits` is `TaskInfo.limits`: it maps
-    /// `cpus` and `mem` (in MB) to a number or to infinity.
+    /// Combines a container's requested `resources` with its upper `limits`. `limits` is
+    /// `TaskInfo.limits`: it maps `cpus` and `mem` (in MB) to a number or to infinity.
     pub fn new(
         resources: Resources,
         limits: &BTreeMap<String, v1::value::Scalar>,

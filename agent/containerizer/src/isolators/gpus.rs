@@ -26,8 +26,8 @@ impl Isolator for GpusIsolator {
     }
 
     fn prepare(&self, demand: &ContainerDemand, plan: &mut IsolationPlan) -> Result<(), BoxError> {
-        // A container that was recovered after a restart may list GPUs that the machine no longer has. Skip those GPUs;
-        // the agent has logged them during recovery.
+        // A container that was recovered after a restart may list GPUs that the machine no longer
+        // has. Skip those GPUs; the agent has logged them during recovery.
         let gpus: Vec<&Gpu> = demand.gpu_ids.iter().filter_map(|id| self.gpus.find(id)).collect();
         if gpus.is_empty() {
             return Ok(());
@@ -44,8 +44,8 @@ impl Isolator for GpusIsolator {
     }
 }
 
-/// Returns variables with the comma-separated ids and device nodes of the GPUs. NVIDIA GPUs also appear in
-/// `CUDA_VISIBLE_DEVICES` and `NVIDIA_VISIBLE_DEVICES`.
+/// Returns variables with the comma-separated ids and device nodes of the GPUs. NVIDIA GPUs also
+/// appear in `CUDA_VISIBLE_DEVICES` and `NVIDIA_VISIBLE_DEVICES`.
 fn variables(gpus: &[&Gpu]) -> Vec<(String, String)> {
     let list =
         |field: fn(&Gpu) -> String| gpus.iter().map(|gpu| field(gpu)).collect::<Vec<_>>().join(",");

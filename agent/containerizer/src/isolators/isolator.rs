@@ -18,16 +18,18 @@ pub type BoxError = Box<dyn Error + Send + Sync>;
 /// A future that resolves when a container breaches a limit.
 pub type Breach = Pin<Box<dyn Future<Output = Result<Limitation, BoxError>> + Send>>;
 
-/// An isolator controls one aspect of a container, such as its memory or its devices. All steps are optional.
+/// An isolator controls one aspect of a container, such as its memory or its devices. All steps are
+/// optional.
 ///
 /// ```text
 /// prepare ─▶ isolate ─▶ attach ─▶ watch, shrink, update, usage, breached ─▶ cleanup
 ///                       recover ─▶
 /// ```
 ///
-/// The `async` steps run on threads that may block, so they can call the kernel directly. Longer waits belong in an `.await`,
-/// which delays no other container. If the container is destroyed during `isolate` or `attach`, the future is dropped. The other
-/// steps are never cancelled, so they must bound their own waits.
+/// The `async` steps run on threads that may block, so they can call the kernel directly. Longer
+/// waits belong in an `.await`, which delays no other container. If the container is destroyed
+/// during `isolate` or `attach`, the future is dropped. The other steps are never cancelled, so
+/// they must bound their own waits.
 #[async_trait]
 pub trait Isolator: fmt::Debug + Send + Sync {
     /// Returns the name that selects this isolator in `--isolation`.
@@ -38,8 +40,8 @@ pub trait Isolator: fmt::Debug + Send + Sync {
         &[]
     }
 
-    /// Adds this isolator's settings to the [`IsolationPlan`] of a container's launch. Must have no side effects, because it is
-    /// also called when a container is updated or recovered.
+    /// Adds this isolator's settings to the [`IsolationPlan`] of a container's launch. Must have no
+    /// side effects, because it is also called when a container is updated or recovered.
     fn prepare(
         &self,
         _demand: &ContainerDemand,
@@ -48,8 +50,8 @@ pub trait Isolator: fmt::Debug + Send + Sync {
         Ok(())
     }
 
-    /// Sets up isolation on the host. At this step the sandbox and the cgroup exist, but the container has no process
-    /// yet.
+    /// Sets up isolation on the host. At this step the sandbox and the cgroup exist, but the
+    /// container has no process yet.
     async fn isolate(
         &self,
         _container: &Container,
@@ -58,28 +60,29 @@ pub trait Isolator: fmt::Debug + Send + Sync {
         Ok(())
     }
 
-    /// Sets up isolation inside the container. At this step the container's first process has all its namespaces and
-    /// mounts, and is paused before it starts the command.
+    /// Sets up isolation inside the container. At this step the container's first process has all
+    /// its namespaces and mounts, and is paused before it starts the command.
     ///
-    /// Pausing slows down the launch, so this step runs only if `prepare` or `isolate` has set `plan.process.pause`.
+    /// Pausing slows down the launch, so this step runs only if `prepare` or `isolate` has set
+    /// `plan.process.pause`.
     async fn attach(&self, _container: &Container) -> Result<(), BoxError> {
         Ok(())
     }
 
-    /// Starts to watch a limit. Called when the command has started, and after each restart of the agent. The future
-    /// must also report a breach that happened before the call. Must not block.
+    /// Starts to watch a limit. Called when the command has started, and after each restart of the
+    /// agent. The future must also report a breach that happened before the call. Must not block.
     fn watch(&self, _container: &Container) -> Result<Option<Breach>, BoxError> {
         Ok(None)
     }
 
-    /// Returns the limit that the container has already exceeded, if any. Called when the command has exited, and after
-    /// a restart of the agent. Must not block.
+    /// Returns the limit that the container has already exceeded, if any. Called when the command
+    /// has exited, and after a restart of the agent. Must not block.
     fn breached(&self, _container: &Container) -> Result<Option<Limitation>, BoxError> {
         Ok(None)
     }
 
-    /// Lowers a limit that the container's current use may exceed, or fails without harming the container. The resize of a
-    /// task runs this step of all isolators before `update`. May block.
+    /// Lowers a limit that the container's current use may exceed, or fails without harming the
+    /// container. The resize of a task runs this step of all isolators before `update`. May block.
     fn shrink(&self, _container: &Container) -> Result<(), BoxError> {
         Ok(())
     }
@@ -94,17 +97,18 @@ pub trait Isolator: fmt::Debug + Send + Sync {
         Ok(())
     }
 
-    /// Rebuilds the isolator's state when the agent starts. `cleanup` is called later for each container in
-    /// `containers`. Remove the state of all other containers here, because that state is left over from before a
-    /// reboot.
+    /// Rebuilds the isolator's state when the agent starts. `cleanup` is called later for each
+    /// container in `containers`. Remove the state of all other containers here, because that state
+    /// is left over from before a reboot.
     ///
-    /// A failure is retried for some seconds. Then the agent exits with the error, and its tasks keep running.
+    /// A failure is retried for some seconds. Then the agent exits with the error, and its tasks
+    /// keep running.
     async fn recover(&self, _containers: &[Arc<Container>]) -> Result<(), BoxError> {
         Ok(())
     }
 
-    /// Undoes `isolate` and `attach` after all processes have ended. Must be idempotent, and must succeed if those steps ran in
-    /// part or not at all.
+    /// Undoes `isolate` and `attach` after all processes have ended. Must be idempotent, and must
+    /// succeed if those steps ran in part or not at all.
     ///
     /// A failure is retried for some seconds, and again at the next start of the agent.
     async fn cleanup(&self, _container: &Container) -> Result<(), BoxError> {

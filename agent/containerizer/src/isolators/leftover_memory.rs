@@ -1,9 +1,10 @@
 //! Tracks shared memory that outlives the container that allocated it.
 //!
-//! A task can pass a memfd to another task and exit. The pages stay charged to its removed cgroup, so they count towards no
-//! limit, and the OOM killer does not attribute them to the task that holds them. The holder cannot be found reliably: the
-//! descriptor may be waiting in a socket. So all containers of the same tenant count as possible holders.
-//! A tenant is a principal with a top-level role here, so that one team cannot get the apps of another team killed first.
+//! A task can pass a memfd to another task and exit. The pages stay charged to its removed cgroup,
+//! so they count towards no limit, and the OOM killer does not attribute them to the task that
+//! holds them. The holder cannot be found reliably: the descriptor may be waiting in a socket. So
+//! all containers of the same tenant count as possible holders. A tenant is a principal with a
+//! top-level role here, so that one team cannot get the apps of another team killed first.
 
 use std::collections::{HashMap, HashSet};
 use std::mem::take;
@@ -11,11 +12,13 @@ use std::mem::take;
 use mezzo_agent_container::Tenant;
 use mezzo_types::ContainerId;
 
-/// Bytes of shared memory that a tenant's ended containers may leave allocated before its running containers become
-/// the first victims of the OOM killer. The limit is not zero, because ordinary tasks leave small files in a tmpfs.
+/// Bytes of shared memory that a tenant's ended containers may leave allocated before its running
+/// containers become the first victims of the OOM killer. The limit is not zero, because ordinary
+/// tasks leave small files in a tmpfs.
 const LEFTOVER_BYTES_MAX: u64 = 64 << 20;
 
-/// The containers of each tenant, and the memory that its ended containers have left. `C` is the handle of a container.
+/// The containers of each tenant, and the memory that its ended containers have left. `C` is the
+/// handle of a container.
 #[derive(Debug)]
 pub(super) struct LeftoverMemory<C> {
     by_tenant: HashMap<Tenant, Account<C>>,
@@ -27,8 +30,8 @@ struct Account<C> {
     /// The tenant's containers that are not yet marked as first victims of the OOM killer.
     /// [`LeftoverMemory::take_suspects`] returns and removes them.
     unmarked: HashMap<ContainerId, C>,
-    /// Bytes of shared memory that the tenant's ended containers have left behind. This is an upper bound, because
-    /// the kernel does not report when the memory is freed.
+    /// Bytes of shared memory that the tenant's ended containers have left behind. This is an upper
+    /// bound, because the kernel does not report when the memory is freed.
     bytes: u64,
 }
 
@@ -47,21 +50,23 @@ impl<C> LeftoverMemory<C> {
         account.unmarked.insert(id.clone(), handle);
     }
 
-    /// Removes an ended container that left `bytes` of shared memory behind, and charges them to its tenant. A repeated call changes nothing.
+    /// Removes an ended container that left `bytes` of shared memory behind, and charges them to
+    /// its tenant. A repeated call changes nothing.
     pub(super) fn remove(&mut self, tenant: &Tenant, id: &ContainerId, bytes: u64) {
         let Some(account) = self.by_tenant.get_mut(&tenant.top_level()) else { return };
         if account.containers.remove(id) {
             account.unmarked.remove(id);
             account.bytes = account.bytes.saturating_add(bytes);
         }
-        // Forget the tenant when its last container is gone, because no process of the tenant is left that could
-        // keep the shared memory alive.
+        // Forget the tenant when its last container is gone, because no process of the tenant is
+        // left that could keep the shared memory alive.
         if account.containers.is_empty() {
             self.by_tenant.remove(&tenant.top_level());
         }
     }
 
-    /// Lowers the tenant's leftover memory to `bytes`, after a measurement has shown that the rest was freed.
+    /// Lowers the tenant's leftover memory to `bytes`, after a measurement has shown that the rest
+    /// was freed.
     pub(super) fn cap(&mut self, tenant: &Tenant, bytes: u64) {
         if let Some(account) = self.by_tenant.get_mut(&tenant.top_level()) {
             account.bytes = account.bytes.min(bytes);
@@ -74,8 +79,9 @@ impl<C> LeftoverMemory<C> {
             .is_some_and(|account| account.bytes > LEFTOVER_BYTES_MAX)
     }
 
-    /// Returns the tenant's containers, any of which may be keeping the shared memory of ended containers alive.
-    /// Returns each container only once, so that the caller raises its OOM score only once.
+    /// Returns the tenant's containers, any of which may be keeping the shared memory of ended
+    /// containers alive. Returns each container only once, so that the caller raises its OOM score
+    /// only once.
     pub(super) fn take_suspects(&mut self, tenant: &Tenant) -> Vec<C> {
         let account = self.by_tenant.get_mut(&tenant.top_level());
         account

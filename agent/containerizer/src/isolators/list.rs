@@ -31,7 +31,8 @@ fn isolator_error(
     move |source| IsolatorError { isolator, action, source }
 }
 
-/// The isolators of an agent, in the order in which they act. Cheap to clone. [`Isolator`] describes the methods.
+/// The isolators of an agent, in the order in which they act. Cheap to clone. [`Isolator`]
+/// describes the methods.
 #[derive(Clone, Debug)]
 pub struct Isolators(Arc<[Arc<dyn Isolator>]>);
 
@@ -45,7 +46,8 @@ impl Isolators {
         Isolators(self.0.iter().cloned().chain([isolator]).collect())
     }
 
-    /// Returns the isolators that act on `container`. The cgroup of a subcontainer inherits its limits.
+    /// Returns the isolators that act on `container`. The cgroup of a subcontainer inherits its
+    /// limits.
     fn of(&self, container: &Container) -> impl DoubleEndedIterator<Item = &Arc<dyn Isolator>> {
         let has_limits = !container.is_subcontainer();
         self.0.iter().filter(move |isolator| has_limits || isolator.controllers().is_empty())
@@ -98,8 +100,8 @@ impl Isolators {
         Ok(())
     }
 
-    /// Resolves when the container first breaches a limit. If the watch of an isolator fails, the failure is logged and
-    /// the other isolators keep watching.
+    /// Resolves when the container first breaches a limit. If the watch of an isolator fails, the
+    /// failure is logged and the other isolators keep watching.
     pub(crate) fn watch(&self, container: &Container) -> BoxFuture<'static, Limitation> {
         let mut watches = FuturesUnordered::from_iter(self.of(container).filter_map(|isolator| {
             let breach = isolator.watch(container).transpose()?;
@@ -116,8 +118,8 @@ impl Isolators {
         })
     }
 
-    /// Asks each isolator whether the container has exceeded a limit, and returns the first such limit. An isolator's
-    /// error is logged and otherwise ignored.
+    /// Asks each isolator whether the container has exceeded a limit, and returns the first such
+    /// limit. An isolator's error is logged and otherwise ignored.
     pub(crate) fn breached(&self, container: &Container) -> Option<Limitation> {
         self.of(container).find_map(|isolator| {
             let breach =

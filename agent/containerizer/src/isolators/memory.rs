@@ -1,5 +1,5 @@
-//! The `memory` isolator. It sets the cgroup's soft limit to the requested memory, and the hard limit to the
-//! container's memory limit. An OOM kill ends the whole container.
+//! The `memory` isolator. It sets the cgroup's soft limit to the requested memory, and the hard
+//! limit to the container's memory limit. An OOM kill ends the whole container.
 
 use std::sync::{Arc, LazyLock};
 
@@ -21,10 +21,12 @@ pub struct MemoryIsolator {
     leftovers: Mutex<LeftoverMemory<ContainerCgroup>>,
 }
 
-/// The highest OOM score adjustment. The kernel kills processes with this score before all other processes.
+/// The highest OOM score adjustment. The kernel kills processes with this score before all other
+/// processes.
 const OOM_SCORE_ADJ_MAX: u32 = 1000;
 
-/// Margin in bytes: a hard memory limit is never lowered below the container's current usage plus this margin.
+/// Margin in bytes: a hard memory limit is never lowered below the container's current usage plus
+/// this margin.
 const SPARE_BYTES: u64 = 16 << 20;
 
 impl MemoryIsolator {
@@ -39,8 +41,9 @@ impl MemoryIsolator {
         self.leftovers.lock().add(tenant, id, cgroup.clone());
     }
 
-    /// Returns whether ended containers of this container's tenant have left more shared memory allocated than is
-    /// tolerated. If so, this container is suspected of keeping that memory alive.
+    /// Returns whether ended containers of this container's tenant have left more shared memory
+    /// allocated than is tolerated. If so, this container is suspected of keeping that memory
+    /// alive.
     fn may_hold_leftovers(&self, Container { tenant, cgroup, .. }: &Container) -> bool {
         self.leftovers.lock().is_over_limit(tenant) && {
             let total = cgroup.total_shared_memory().unwrap_or(u64::MAX);
@@ -61,8 +64,8 @@ impl Isolator for MemoryIsolator {
         &[Controller::Memory]
     }
 
-    /// Raises the OOM score of a container whose memory limit exceeds its requested memory, because the master may
-    /// allocate the difference to other tasks.
+    /// Raises the OOM score of a container whose memory limit exceeds its requested memory, because
+    /// the master may allocate the difference to other tasks.
     fn prepare(&self, demand: &ContainerDemand, plan: &mut IsolationPlan) -> Result<(), BoxError> {
         let requested = demand.memory_bytes();
         if Self::limits(demand).hard_bytes.is_none_or(|limit| limit > requested) {
@@ -88,8 +91,8 @@ impl Isolator for MemoryIsolator {
         let cgroup = container.cgroup.clone();
         Ok(Some(Box::pin(async move {
             oom_watch.next().await?;
-            // This may block briefly to read the statistics and the kernel's log, which is acceptable because OOM kills
-            // are rare.
+            // This may block briefly to read the statistics and the kernel's log, which is
+            // acceptable because OOM kills are rare.
             let report = cgroup.oom_report()?;
             Ok(limitation(&report))
         })))
@@ -107,11 +110,11 @@ impl Isolator for MemoryIsolator {
         Ok(container.cgroup.shrink_memory(&Self::limits(&container.demand))?)
     }
 
-    /// Applies the container's new memory limits. A lowered hard limit stays above the current usage, because an
-    /// executor may not have freed the memory of its last task yet.
+    /// Applies the container's new memory limits. A lowered hard limit stays above the current
+    /// usage, because an executor may not have freed the memory of its last task yet.
     ///
-    /// While the hard limit exceeds the requested memory, the container gets a higher OOM score, because the master may
-    /// allocate the difference to other tasks.
+    /// While the hard limit exceeds the requested memory, the container gets a higher OOM score,
+    /// because the master may allocate the difference to other tasks.
     async fn update(&self, container: &Container) -> Result<(), BoxError> {
         let Container { demand, cgroup, .. } = container;
         let mut limits = Self::limits(demand);
@@ -126,8 +129,8 @@ impl Isolator for MemoryIsolator {
         };
         let result = cgroup.set_memory(&limits);
         if result.is_err() && limits.hard_bytes < current_limit {
-            // Lowering the hard limit failed: usage has grown since it was read, and the kernel rejects a limit below
-            // the usage. Keep the current hard limit.
+            // Lowering the hard limit failed: usage has grown since it was read, and the kernel
+            // rejects a limit below the usage. Keep the current hard limit.
             limits.hard_bytes = current_limit;
             cgroup.set_memory(&limits)?;
         } else {
@@ -154,8 +157,8 @@ impl Isolator for MemoryIsolator {
         Ok(())
     }
 
-    /// Records the shared memory that outlives the container. If its tenant has left too much, the tenant's other
-    /// containers become the first victims of the OOM killer.
+    /// Records the shared memory that outlives the container. If its tenant has left too much, the
+    /// tenant's other containers become the first victims of the OOM killer.
     async fn cleanup(&self, container: &Container) -> Result<(), BoxError> {
         let Container { tenant, id, cgroup, .. } = container;
         // A launch that failed early may have no memory cgroup.
@@ -179,7 +182,8 @@ impl Isolator for MemoryIsolator {
     }
 }
 
-/// Sets the OOM score of a container. A failure is only logged, because a wrong score is no reason to fail a container.
+/// Sets the OOM score of a container. A failure is only logged, because a wrong score is no reason
+/// to fail a container.
 fn set_oom_score(cgroup: &ContainerCgroup, score: u32) {
     if let Err(error) = cgroup.set_oom_score(score) {
         tracing::warn!(container = cgroup.id(), %error, "could not set the OOM score of a container");
@@ -195,9 +199,10 @@ fn machine_bytes() -> u64 {
     *BYTES
 }
 
-/// Computes a container's `oom_score_adj`: the less memory it requests, the sooner the OOM killer chooses it. The
-/// formula is that of Mesos (`MemorySubsystemProcess`) and Kubernetes ("burstable" pods). As in Kubernetes, the result
-/// stays within 2 to 999: above protected processes, and below the processes to kill first (1000).
+/// Computes a container's `oom_score_adj`: the less memory it requests, the sooner the OOM killer
+/// chooses it. The formula is that of Mesos (`MemorySubsystemProcess`) and Kubernetes ("burstable"
+/// pods). As in Kubernetes, the result stays within 2 to 999: above protected processes, and below
+/// the processes to kill first (1000).
 fn oom_score_adj(requested_bytes: u64, machine_bytes: u64) -> u32 {
     let per_mille = requested_bytes.saturating_mul(1000) / machine_bytes.max(1);
     u32::try_from(1000_u64.saturating_sub(per_mille)).unwrap_or(0).clamp(2, 999)

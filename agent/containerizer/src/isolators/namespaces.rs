@@ -4,7 +4,8 @@ use mezzo_agent_container::Namespaces;
 
 use super::{BoxError, ContainerDemand, IsolationPlan, Isolator};
 
-/// Requests namespaces from the launcher. A pid namespace implies a mount namespace, for its `/proc`.
+/// Requests namespaces from the launcher. A pid namespace implies a mount namespace, for its
+/// `/proc`.
 #[derive(Debug)]
 pub struct NamespacesIsolator {
     namespaces: Namespaces,

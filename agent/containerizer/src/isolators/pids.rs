@@ -6,8 +6,9 @@ use super::{BoxError, IsolationPlan, Isolator};
 use crate::Container;
 use crate::cgroups::{Controller, Usage};
 
-/// Default limit on the processes and threads of a container. It is far more than an ordinary task needs, and far less than
-/// the machine's limit (32768 by default), so that several fork bombs at once still leave free process ids.
+/// Default limit on the processes and threads of a container. It is far more than an ordinary task
+/// needs, and far less than the machine's limit (32768 by default), so that several fork bombs at
+/// once still leave free process ids.
 pub const DEFAULT_PIDS_LIMIT: u64 = 4096;
 
 #[derive(Debug)]

@@ -11,16 +11,17 @@ use crate::gpus::{CdiSelection, DriverFiles};
 /// Settings that the isolators request for the launch of one container.
 #[derive(Debug, Default)]
 pub struct IsolationPlan {
-    /// Description of the process that the launcher will start. After the isolators' `prepare` step, the containerizer
-    /// fills in the command, user, host name, environment and secrets.
+    /// Description of the process that the launcher will start. After the isolators' `prepare`
+    /// step, the containerizer fills in the command, user, host name, environment and secrets.
     pub process: ProcessSpec,
-    /// The open cgroup file for a limit that would slow down the container's setup, such as the CPU quota. The launcher
-    /// writes [`ProcessSpec::late_limit`] to this file just before the command starts. Only one isolator can set this
-    /// file.
+    /// The open cgroup file for a limit that would slow down the container's setup, such as the CPU
+    /// quota. The launcher writes [`ProcessSpec::late_limit`] to this file just before the command
+    /// starts. Only one isolator can set this file.
     pub late_limit_file: Option<OwnedFd>,
     /// Ports and devices that the container is allowed to use.
     pub grant: Grant,
-    /// Environment variables that the command gets unless it sets them itself. Only `prepare` can add variables.
+    /// Environment variables that the command gets unless it sets them itself. Only `prepare` can
+    /// add variables.
     pub environment: Vec<(String, String)>,
     /// The entries of the host's CDI specifications for the container's GPUs.
     pub(crate) cdi: CdiSelection,

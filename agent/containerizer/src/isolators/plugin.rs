@@ -1,7 +1,8 @@
 //! `plugins`: lets the operator's plugins (`--plugin`) act after the built-in isolators.
 //!
-//! Three steps do not fit [`Isolator`], and are called directly. `Prepare` precedes the permits of a launch, recovery
-//! also covers containers without a cgroup, and a failed `Update` must not end the container.
+//! Three steps do not fit [`Isolator`], and are called directly. `Prepare` precedes the permits of
+//! a launch, recovery also covers containers without a cgroup, and a failed `Update` must not end
+//! the container.
 
 use std::path::Path;
 

@@ -12,7 +12,8 @@ pub struct PortsIsolator {
 }
 
 impl PortsIsolator {
-    /// Creates the isolator. With `ephemeral`, containers may also bind ports that the kernel chooses.
+    /// Creates the isolator. With `ephemeral`, containers may also bind ports that the kernel
+    /// chooses.
     pub fn new(policy: PortPolicy, ephemeral: bool) -> Self {
         PortsIsolator { policy, ephemeral }
     }

@@ -17,11 +17,12 @@ pub enum SystemCalls {
     DefaultForHostUser,
     /// All system calls: the isolator installs no seccomp filter.
     All,
-    /// All system calls, except for taking the descriptors of another process and joining user namespaces. Tasks
-    /// without an image share the host's users, so a task could otherwise enter other tasks of its user.
+    /// All system calls, except for taking the descriptors of another process and joining user
+    /// namespaces. Tasks without an image share the host's users, so a task could otherwise enter
+    /// other tasks of its user.
     AllButEnteringTasks,
-    /// All system calls, except for taking descriptors and creating user namespaces. In a new user namespace, a
-    /// root task could mount the cgroup file system and raise its own resource limits.
+    /// All system calls, except for taking descriptors and creating user namespaces. In a new user
+    /// namespace, a root task could mount the cgroup file system and raise its own resource limits.
     AllButUserNamespaces,
     /// The named profile.
     Profile(String),
@@ -82,7 +83,8 @@ pub struct SeccompIsolator {
 }
 
 impl SeccompIsolator {
-    /// Creates the isolator for containers with these `capabilities`. Reads the default profile if it is a file.
+    /// Creates the isolator for containers with these `capabilities`. Reads the default profile if
+    /// it is a file.
     pub fn new(profiles: Profiles, capabilities: u64) -> Result<SeccompIsolator, SeccompError> {
         let default_filter = match &profiles.default {
             Some(name) => profiles.filter(name, capabilities)?,

@@ -47,7 +47,8 @@ pub struct IsolationOptions {
     pub allow_privilege_escalation: bool,
     /// Seccomp profiles.
     pub profiles: Profiles,
-    /// Isolators that are defined outside this module. They act after the isolators that `--isolation` names.
+    /// Isolators that are defined outside this module. They act after the isolators that
+    /// `--isolation` names.
     pub additional: Vec<Arc<dyn Isolator>>,
 }
 
@@ -90,7 +91,8 @@ pub enum IsolationError {
 }
 
 impl Isolators {
-    /// Parses a comma-separated list such as [`DEFAULT_ISOLATION`]. An empty list selects no isolators.
+    /// Parses a comma-separated list such as [`DEFAULT_ISOLATION`]. An empty list selects no
+    /// isolators.
     pub fn parse(list: &str, options: &IsolationOptions) -> Result<Self, IsolationError> {
         let mut isolators: Vec<Arc<dyn Isolator>> = Vec::new();
         let mut namespaces: Option<Namespaces> = None;

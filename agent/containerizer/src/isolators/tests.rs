@@ -94,8 +94,8 @@ fn plans_only_assigned_gpus() {
     assert_eq!(without_gpus.environment, []);
     let with_gpu = plan("devices,gpus", &["GPU-2"]);
     let Devices::Only(devices) = &with_gpu.grant.devices else { panic!("unguarded") };
-    // Both `allowed_devices` and the GPU isolator allow device 240:1, so it is listed once, with the combined access.
-    // NVIDIA's control devices follow in the list, if this machine has any.
+    // Both `allowed_devices` and the GPU isolator allow device 240:1, so it is listed once, with
+    // the combined access. NVIDIA's control devices follow in the list, if this machine has any.
     assert_eq!(devices[0], Device::character(240, 1, Access::ALL));
     assert_eq!(devices[1..], crate::gpus::control_devices());
     let variable = |name: &str, value: &str| (name.to_owned(), value.to_owned());
@@ -108,8 +108,8 @@ fn plans_only_assigned_gpus() {
             variable("NVIDIA_VISIBLE_DEVICES", "GPU-2"),
         ]
     );
-    // Listing `gpus` before `devices` allows the same devices. The GPU `/dev/dri` is not from NVIDIA, so the CUDA and
-    // NVIDIA variables are not set.
+    // Listing `gpus` before `devices` allows the same devices. The GPU `/dev/dri` is not from
+    // NVIDIA, so the CUDA and NVIDIA variables are not set.
     let other_vendor = plan("gpus,devices", &["/dev/dri", "gone"]);
     let render = Device::character(226, 128, Access::READ_WRITE);
     let expected = vec![render, options.allowed_devices[0]];

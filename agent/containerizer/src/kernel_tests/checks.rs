@@ -93,8 +93,9 @@ async fn check_runs_in_context_of_command() {
     f.finish().await;
 }
 
-/// Python attack that uses ptrace to make process 1 of the container execute `su`. Process 1 then runs as root while it
-/// waits for a password. A check that copied its user from process 1 would run as root too.
+/// Python attack that uses ptrace to make process 1 of the container execute `su`. Process 1 then
+/// runs as root while it waits for a password. A check that copied its user from process 1 would
+/// run as root too.
 #[cfg(target_arch = "x86_64")]
 const TURN_INIT_INTO_SU: &str = r#"
 import ctypes as C, os, struct
@@ -135,8 +136,8 @@ async fn check_runs_as_the_task_even_if_its_init_was_attacked() {
     f.finish().await;
 }
 
-/// Python attack that plants a fake `id` program in the sandbox. It then overwrites `PATH` in the memory of process 1
-/// and of the task itself, so that `PATH` leads to the fake program.
+/// Python attack that plants a fake `id` program in the sandbox. It then overwrites `PATH` in the
+/// memory of process 1 and of the task itself, so that `PATH` leads to the fake program.
 const REPLACE_PATH: &str = r#"
 import os, time
 open('id', 'w').write('#!/bin/sh\nexit 7\n'); os.chmod('id', 0o755)
@@ -154,8 +155,8 @@ time.sleep(1000)
 #[tokio::test(flavor = "multi_thread")]
 async fn check_ignores_path_that_the_task_planted() {
     let mut f = Fixture::new().await;
-    // Let user `nobody` traverse the test's directory, because the planted `PATH` names the sandbox by its absolute
-    // path.
+    // Let user `nobody` traverse the test's directory, because the planted `PATH` names the sandbox
+    // by its absolute path.
     let traversable = std::os::unix::fs::PermissionsExt::from_mode(0o755);
     fs::set_permissions(f.temp_dir.path(), traversable).expect("mode");
     let mut task = spec("c1", &format!("exec python3 - <<'END'{REPLACE_PATH}END"));
@@ -165,8 +166,8 @@ async fn check_ignores_path_that_the_task_planted() {
     f.wait_until("the attack is over", |f| f.output("c1", "stdout").ends_with('\n')).await;
     assert_eq!(f.output("c1", "stdout"), "True\n", "the task changed its own environment");
     assert_eq!(f.check("c1", "id").await, CheckOutcome::Exited(0));
-    // Kill the launcher. Its replacement does not know the task's environment, and the check must still not use the
-    // `PATH` that the task has planted.
+    // Kill the launcher. Its replacement does not know the task's environment, and the check must
+    // still not use the `PATH` that the task has planted.
     f.kill_launcher().await;
     assert_eq!(f.check("c1", "id").await, CheckOutcome::Exited(0));
     f.containers.destroy(&"c1".into());

@@ -143,7 +143,8 @@ async fn a_gpu_is_waited_for_until_its_last_container_is_gone() {
     assert_eq!(assign(&f, &first), expected_gpus);
     f.containers.launch(first);
     f.expect_started().await;
-    // The only GPU cannot be assigned to "early", because "first" holds it and is not being destroyed yet.
+    // The only GPU cannot be assigned to "early", because "first" holds it and is not being
+    // destroyed yet.
     let early = with_gpu("early", "true");
     assert_eq!(assign(&f, &early), None);
     f.containers.launch(early);
@@ -159,7 +160,8 @@ async fn a_gpu_is_waited_for_until_its_last_container_is_gone() {
     assert_eq!(assign(&f, &next), expected_gpus);
     f.containers.launch(next);
     assert_eq!(f.expect_exited().await, CommandExit::Status(nix::libc::SIGKILL));
-    // The container "next" needs the GPU of "first", so it starts only after "first" is destroyed and forgotten.
+    // The container "next" needs the GPU of "first", so it starts only after "first" is destroyed
+    // and forgotten.
     assert_eq!(f.next_event().await, ContainerEvent::Destroyed { container: "first".into() });
     assert!(f.events.try_recv().is_err());
     f.containers.forget(&"first".into());
@@ -167,7 +169,8 @@ async fn a_gpu_is_waited_for_until_its_last_container_is_gone() {
     assert_eq!(f.expect_exited().await, CommandExit::Status(0));
     assert_eq!(f.output("next", "stdout"), "/dev/full\n");
 
-    // The container "last" waits for the GPU that "next" still holds. Destroying "last" must not wait for that GPU.
+    // The container "last" waits for the GPU that "next" still holds. Destroying "last" must not
+    // wait for that GPU.
     f.containers.destroy(&"next".into());
     let last = with_gpu("last", "true");
     assert_eq!(assign(&f, &last), expected_gpus);
@@ -241,7 +244,8 @@ fn spec_with_uri(id: &str, uri: &str) -> ContainerSpec {
     })
 }
 
-/// Regression test: a task fetched the output and the environment of another task into its own sandbox.
+/// Regression test: a task fetched the output and the environment of another task into its own
+/// sandbox.
 #[tokio::test(flavor = "multi_thread")]
 async fn refuses_to_fetch_files_of_other_tasks_and_of_the_agent() {
     let mut f = Fixture::new().await;
@@ -273,7 +277,8 @@ async fn refuses_to_fetch_files_of_other_tasks_and_of_the_agent() {
     f.finish().await;
 }
 
-/// Regression test: eight downloads that never ended blocked the launch of every other task that fetched files.
+/// Regression test: eight downloads that never ended blocked the launch of every other task that
+/// fetched files.
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_downloads_delay_only_their_own_framework() {
     let mut f = Fixture::new().await;
@@ -294,8 +299,8 @@ async fn slow_downloads_delay_only_their_own_framework() {
     f.expect_exited().await;
     f.containers.destroy(&"other".into());
     f.expect_destroyed("other").await;
-    // Destroy the slow containers in reverse order. This starts with the ninth container, whose launch still waits for
-    // a download slot.
+    // Destroy the slow containers in reverse order. This starts with the ninth container, whose
+    // launch still waits for a download slot.
     for id in slow_ids.iter().rev() {
         f.containers.destroy(&id.as_str().into());
         f.expect_destroyed(id).await;
@@ -303,8 +308,8 @@ async fn slow_downloads_delay_only_their_own_framework() {
     f.finish().await;
 }
 
-/// Regression test: a task can hold the kernel's lock on its stdout pipe by blocking in splice(2). The agent used to
-/// wait for that lock before it killed the task, so the kill hung.
+/// Regression test: a task can hold the kernel's lock on its stdout pipe by blocking in splice(2).
+/// The agent used to wait for that lock before it killed the task, so the kill hung.
 #[tokio::test(flavor = "multi_thread")]
 async fn destroys_a_task_that_keeps_its_output_pipe_locked() {
     let mut f = Fixture::new().await;

@@ -106,7 +106,8 @@ async fn executor_sees_volumes_when_it_gets_them() {
     f.containers.launch(spec);
     f.expect_started().await;
     f.wait_until("it looks", |f| f.sandbox("e1").join("ready").exists()).await;
-    // The first update adds the volume. The second update has the same resources, and must leave the volume mounted.
+    // The first update adds the volume. The second update has the same resources, and must leave
+    // the volume mounted.
     for resize_seq in [1, 2] {
         f.containers.update(&"e1".into(), &"f".into(), &"e1".into(), resources.clone(), resize_seq);
         let updated = ContainerEvent::Updated { container: "e1".into(), resize_seq };
@@ -122,8 +123,8 @@ async fn executor_sees_volumes_when_it_gets_them() {
     f.finish().await;
 }
 
-/// Even a root task that asks for no seccomp filter must not create user and cgroup namespaces. In those namespaces it
-/// could mount its own cgroups and raise their limits.
+/// Even a root task that asks for no seccomp filter must not create user and cgroup namespaces. In
+/// those namespaces it could mount its own cgroups and raise their limits.
 #[tokio::test(flavor = "multi_thread")]
 async fn root_cannot_lift_its_limits_without_a_filter() {
     let mut f = Fixture::new().await;
@@ -136,9 +137,9 @@ async fn root_cannot_lift_its_limits_without_a_filter() {
     f.finish().await;
 }
 
-/// Connects to an abstract Unix socket. Then tries to take the listener's stdout, and to join its user namespace
-/// through the pidfd and through a namespace descriptor. Where the kernel does not return these descriptors, the
-/// script tries the calls on itself.
+/// Connects to an abstract Unix socket. Then tries to take the listener's stdout, and to join its
+/// user namespace through the pidfd and through a namespace descriptor. Where the kernel does not
+/// return these descriptors, the script tries the calls on itself.
 const ENTER_PEER: &str = r#"
 import ctypes, fcntl, os, socket, sys
 SO_PEERPIDFD, PIDFD_GETFD, GET_USER_NAMESPACE, NEWUSER = 77, 438, 0xFF09, 0x10000000
@@ -245,8 +246,8 @@ print(os.ttyname(os.openpty()[1]), *sorted(os.listdir("/dev/pts"))); {last_state
     f.finish().await;
 }
 
-/// A set-uid root program must not make a task root, unless `allow_privilege_escalation` is set. The test runs a
-/// set-uid copy of `id` to see which user it runs as.
+/// A set-uid root program must not make a task root, unless `allow_privilege_escalation` is set.
+/// The test runs a set-uid copy of `id` to see which user it runs as.
 #[tokio::test(flavor = "multi_thread")]
 async fn set_uid_program_runs_as_the_task() {
     for (allow_privilege_escalation, uid) in [(false, "65534"), (true, "0")] {
@@ -266,7 +267,8 @@ async fn set_uid_program_runs_as_the_task() {
         assert_eq!(f.output("c1", "stdout").trim(), uid);
         let check = format!("test $({id_command}) = {uid}");
         assert_eq!(f.check("c1", &check).await, CheckOutcome::Exited(0));
-        // Kill the launcher, so that the check runs through a new launcher that does not know how the task was started.
+        // Kill the launcher, so that the check runs through a new launcher that does not know how
+        // the task was started.
         f.kill_launcher().await;
         assert_eq!(f.check("c1", &check).await, CheckOutcome::Exited(0));
         f.containers.destroy(&"c1".into());

@@ -28,8 +28,8 @@ async fn an_executors_container_grows_and_shrinks_while_it_runs() {
     let mut f = Fixture::new().await;
     let line = "trap 'exit 3' TERM; env; while :; do sleep 0.05; done";
     f.containers.launch(executor("e1", line));
-    // Send an update during the launch. The containerizer defers the update until it has sent the launch request to the
-    // launcher.
+    // Send an update during the launch. The containerizer defers the update until it has sent the
+    // launch request to the launcher.
     f.containers.update(&"e1".into(), &"f".into(), &"e1".into(), resources(1.0, 64.0), 1);
     let (mut started, mut updated) = (false, false);
     while !(started && updated) {
@@ -42,8 +42,8 @@ async fn an_executors_container_grows_and_shrinks_while_it_runs() {
     let limits = |f: &Fixture| {
         let usage = f.containers.usage(&"e1".into()).and_then(|usage| usage.memory);
         let memory = usage.expect("memory is counted");
-        // On cgroup v1, newer kernels ignore the soft memory limit and report it as unlimited. Return `None` in that
-        // case.
+        // On cgroup v1, newer kernels ignore the soft memory limit and report it as unlimited.
+        // Return `None` in that case.
         let soft = (memory.soft_limit_bytes != u64::MAX).then_some(memory.soft_limit_bytes >> 20);
         (soft, memory.limit_bytes >> 20)
     };
@@ -82,8 +82,8 @@ async fn an_executors_container_grows_and_shrinks_while_it_runs() {
     f.finish().await;
 }
 
-/// Regression test: an executor kept using the memory of a finished task, although the master offered that memory to
-/// other tasks. The OOM killer must prefer such an executor.
+/// Regression test: an executor kept using the memory of a finished task, although the master
+/// offered that memory to other tasks. The OOM killer must prefer such an executor.
 #[tokio::test(flavor = "multi_thread")]
 async fn raises_oom_score_of_executor_that_keeps_memory() {
     let mut f = Fixture::new().await;
@@ -141,7 +141,8 @@ async fn reports_failed_update() {
     f.finish().await;
 }
 
-/// Delays updates until the container's processes have ended, like an executor that keeps its sandbox locked.
+/// Delays updates until the container's processes have ended, like an executor that keeps its
+/// sandbox locked.
 #[derive(Debug)]
 struct BlockedUpdates;
 

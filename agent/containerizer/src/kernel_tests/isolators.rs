@@ -1,5 +1,5 @@
-//! Tests of when the containerizer calls the methods of an isolator, and how it handles an isolator that hangs or
-//! fails.
+//! Tests of when the containerizer calls the methods of an isolator, and how it handles an isolator
+//! that hangs or fails.
 
 use async_trait::async_trait;
 use mezzo_agent_container::Namespaces;
@@ -11,8 +11,8 @@ use super::*;
 use crate::isolators::{BoxError, ContainerDemand, IsolationPlan, Isolator};
 use crate::test_process::TestProcess;
 
-/// A test isolator. Its `attach` hangs for container ids that start with "hangs", and fails for the id "fails". Its
-/// `recover` and `cleanup` fail as many times as `fail_next` specifies.
+/// A test isolator. Its `attach` hangs for container ids that start with "hangs", and fails for the
+/// id "fails". Its `recover` and `cleanup` fail as many times as `fail_next` specifies.
 #[derive(Debug, Default)]
 struct FaultyIsolator {
     failures_left: AtomicU32,
@@ -122,8 +122,8 @@ async fn sample_isolator_gives_each_container_its_own_directory() {
 #[tokio::test(flavor = "multi_thread")]
 async fn waiting_isolator_delays_no_other_launch_and_can_be_cancelled() {
     let (mut f, faulty) = Fixture::with_faulty().await;
-    // Start more hanging launches than `LAUNCHES_AT_ONCE`, to show that a launch that waits in an isolator does not
-    // count towards that limit.
+    // Start more hanging launches than `LAUNCHES_AT_ONCE`, to show that a launch that waits in an
+    // isolator does not count towards that limit.
     let ids = Vec::from_iter((0..12).map(|number| format!("hangs-{number}")));
     for id in &ids {
         f.containers.launch(spec(id, "echo ran"));

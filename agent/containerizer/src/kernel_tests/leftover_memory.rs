@@ -1,10 +1,12 @@
-//! Tests of shared memory that stays allocated after its task has ended, because the task passed it to another task.
+//! Tests of shared memory that stays allocated after its task has ended, because the task passed it
+//! to another task.
 
 use super::*;
 use crate::cgroups::{CgroupMounts, Controller, Version};
 
-/// Python program that keeps other tasks' memfds alive. The tasks send their memfds to its Unix socket, and it leaves
-/// them queued there, so they do not appear in `/proc/PID/fd`. It also keeps trying to lower its OOM score.
+/// Python program that keeps other tasks' memfds alive. The tasks send their memfds to its Unix
+/// socket, and it leaves them queued there, so they do not appear in `/proc/PID/fd`. It also keeps
+/// trying to lower its OOM score.
 const HOLDER: &str = "
 s = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM); s.bind(address); print('ready', flush=True)
 while True:
@@ -14,8 +16,8 @@ const DONOR: &str = "
 fd = os.memfd_create('x'); os.posix_fallocate(fd, 0, 200 << 20)
 s = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM); s.connect(address); socket.send_fds(s, [b'x'], [fd])";
 
-/// Python program of an innocent task. It stays within its own limit, but uses more memory than the `HOLDER` program,
-/// so the OOM killer would normally choose it.
+/// Python program of an innocent task. It stays within its own limit, but uses more memory than the
+/// `HOLDER` program, so the OOM killer would normally choose it.
 const BYSTANDER: &str = "data = b'x' * (200 << 20)";
 
 fn python(f: &Fixture, id: &str, principal: &str, mem: f64, program: &str) -> ContainerSpec {
@@ -49,8 +51,9 @@ fn limit_machine(f: &Fixture, bytes: u64) {
     }
 }
 
-/// Regression test: a task kept the memfd of an ended task alive. The master considered that memory free and gave it to
-/// a task of another principal. The machine ran out of memory, and the OOM killer killed that innocent task.
+/// Regression test: a task kept the memfd of an ended task alive. The master considered that memory
+/// free and gave it to a task of another principal. The machine ran out of memory, and the OOM
+/// killer killed that innocent task.
 #[tokio::test(flavor = "multi_thread")]
 async fn oom_killer_takes_the_task_that_holds_memory_of_ended_tasks() {
     let mut f = Fixture::new().await;
@@ -74,8 +77,8 @@ async fn oom_killer_takes_the_task_that_holds_memory_of_ended_tasks() {
     let mut exits = BTreeMap::new();
     while exits.len() < 2 {
         if let ContainerEvent::Exited { container, exit } = f.next_event().await {
-            // The holder ends only if it is killed. The bystander may die too: the kernel can choose a second victim
-            // before the holder has closed its files.
+            // The holder ends only if it is killed. The bystander may die too: the kernel can
+            // choose a second victim before the holder has closed its files.
             assert!(container.as_str() != "holder" || exit != CommandExit::Status(0), "{exit:?}");
             exits.insert(container, exit);
         }

@@ -3,7 +3,8 @@
 use super::checks::check;
 use super::*;
 
-/// Python attack that starts threads until the kernel refuses, and then takes every process id that becomes free.
+/// Python attack that starts threads until the kernel refuses, and then takes every process id that
+/// becomes free.
 const ATTACK: &str = "
 import threading, time
 threading.stack_size(65536)
@@ -24,8 +25,8 @@ print(server.server_address[1], flush=True)
 server.serve_forever()
 ";
 
-/// Python health check whose fork fails while another task uses up the process ids. It exits with 1 only after the ids
-/// are free again.
+/// Python health check whose fork fails while another task uses up the process ids. It exits with 1
+/// only after the ids are free again.
 const SLOW_CHECK: &str = "
 import os, time
 def step(done, awaited):
@@ -91,7 +92,8 @@ async fn health_check_is_unavailable_while_another_task_holds_all_process_ids() 
     let outcome = f.check("victim", "true | true").await;
     assert!(matches!(outcome, CheckOutcome::Unavailable(_)), "{outcome:?}");
 
-    // If the task has also reached its own process limit, the check is `Failed` instead of `Unavailable`.
+    // If the task has also reached its own process limit, the check is `Failed` instead of
+    // `Unavailable`.
     f.limit_processes("victim", "1");
     assert!(f.containers.check(&"victim".into(), http()));
     let outcome = f.expect_checked("victim").await;
@@ -126,8 +128,8 @@ async fn health_check_is_unavailable_if_process_ids_ran_out_briefly() {
 async fn health_check_fails_if_process_ids_ran_out_before_task_started() {
     let mut f = Fixture::new().await;
     f.use_up_processes().await;
-    // Run a check, so that the launcher also fails to fork and the agent sees that the shared limit was reached. Older
-    // kernels count the attacker's refused forks only in the attacker's cgroup.
+    // Run a check, so that the launcher also fails to fork and the agent sees that the shared limit
+    // was reached. Older kernels count the attacker's refused forks only in the attacker's cgroup.
     f.check("attacker", "true").await;
     f.remove_task("attacker").await;
 

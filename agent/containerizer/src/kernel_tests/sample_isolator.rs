@@ -1,4 +1,5 @@
-//! A sample isolator that acts inside the container: each container gets its own `/var/tmp`, which is removed with it.
+//! A sample isolator that acts inside the container: each container gets its own `/var/tmp`, which
+//! is removed with it.
 //!
 //! `docs/checklists/isolator.md` walks through this file.
 
@@ -51,8 +52,8 @@ impl Isolator for PrivateTmp {
     }
 
     async fn attach(&self, container: &Container) -> Result<(), BoxError> {
-        // Open the directory before entering the container's mount namespace, because the directory may be hidden
-        // there.
+        // Open the directory before entering the container's mount namespace, because the directory
+        // may be hidden there.
         let mount = copy_mount(File::open(self.directory(container))?.as_fd())?;
         Ok(container.in_mount_namespace(|| attach_mount(mount.as_fd(), c"/var/tmp"))?)
     }
@@ -71,7 +72,8 @@ impl Isolator for PrivateTmp {
     }
 
     async fn cleanup(&self, container: &Container) -> Result<(), BoxError> {
-        // A task may leave millions of files. Remove them asynchronously, so that this step does not block its thread.
+        // A task may leave millions of files. Remove them asynchronously, so that this step does
+        // not block its thread.
         match tokio::fs::remove_dir_all(self.directory(container)).await {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             result => Ok(result?),

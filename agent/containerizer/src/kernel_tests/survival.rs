@@ -1,4 +1,5 @@
-//! Tests that containers keep running when the agent or the launcher dies, and that the agent can recover them.
+//! Tests that containers keep running when the agent or the launcher dies, and that the agent can
+//! recover them.
 
 use super::*;
 use crate::test_process::TestProcess;
@@ -51,8 +52,8 @@ async fn containers_outlive_the_agent() {
     f.finish().await;
 }
 
-/// Returns the pids of the launcher processes. Filters by process name, because the launcher's cgroup may also contain
-/// the zygote, a helper process from which containers are forked.
+/// Returns the pids of the launcher processes. Filters by process name, because the launcher's
+/// cgroup may also contain the zygote, a helper process from which containers are forked.
 fn launcher_pids(root: &str) -> Vec<i32> {
     let name = |pid: &i32| fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
     let all = hierarchies().flat_map(|dir| pids_in(&dir.join(root).join("launcher")));
@@ -70,8 +71,8 @@ impl Fixture {
         let process = mezzo_agent_sys::PidFd::open(*launcher).expect("the launcher");
         process.signal(nix::libc::SIGKILL).expect("kill");
         assert!(process.wait(Some(WAIT_TIMEOUT)).expect("wait"));
-        // Wait until the containerizer notices that the launcher is dead. Until then it would send requests over the
-        // dead connection, and they would fail.
+        // Wait until the containerizer notices that the launcher is dead. Until then it would send
+        // requests over the dead connection, and they would fail.
         self.wait_until("the launcher's end is noticed", |f| !f.containers.has_launcher()).await;
         *launcher
     }
@@ -84,8 +85,9 @@ async fn containers_outlive_the_launcher() {
     f.expect_started().await;
     let old_launcher_pid = f.kill_launcher().await;
 
-    // The agent starts a new launcher for the container "new". That launcher does not know the container "old", so the
-    // agent detects the exit of "old" through a pidfd and reads the status from its exit status file.
+    // The agent starts a new launcher for the container "new". That launcher does not know the
+    // container "old", so the agent detects the exit of "old" through a pidfd and reads the status
+    // from its exit status file.
     f.containers.launch(spec("new", "exit 5"));
     let mut exits = BTreeMap::new();
     f.expect_started().await;
@@ -113,8 +115,9 @@ async fn new_agent_upgrades_the_running_launcher() {
     }
     let pids = launcher_pids(&f.root);
     let [pid] = pids.as_slice() else { panic!("one launcher: {pids:?}") };
-    // Make a modified copy of the launcher binary, and let a subprocess write it. If this process wrote the copy, a
-    // child that another test forks could inherit the open file, and executing the copy would fail with `ETXTBSY`.
+    // Make a modified copy of the launcher binary, and let a subprocess write it. If this process
+    // wrote the copy, a child that another test forks could inherit the open file, and executing
+    // the copy would fail with `ETXTBSY`.
     let new_launcher = f.temp_dir.path().join("mezzo-launcher");
     let mut shell = std::process::Command::new("sh");
     shell.args(["-c", "cp \"$1\" \"$2\" && printf later >>\"$2\"", "sh"]);

@@ -29,8 +29,9 @@ pub(crate) enum CommandError {
 }
 
 impl CommandLine {
-    /// Builds the command line as Mesos does. If `shell` is true (the default), `value` is a shell command and `arguments` are
-    /// ignored. Otherwise `value` is the program, looked up in PATH if it has no slash, and `arguments` is its whole argv.
+    /// Builds the command line as Mesos does. If `shell` is true (the default), `value` is a shell
+    /// command and `arguments` are ignored. Otherwise `value` is the program, looked up in PATH if
+    /// it has no slash, and `arguments` is its whole argv.
     pub(crate) fn from_command_info(
         command: Option<&v1::CommandInfo>,
     ) -> Result<Self, CommandError> {
@@ -58,15 +59,15 @@ impl CommandLine {
         }
         let mut arguments: Vec<OsString> = command.arguments.iter().map(OsString::from).collect();
         if arguments.is_empty() {
-            // Use the program as argv[0]. Programs rely on argv[0], and without it the kernel would pass an empty
-            // string.
+            // Use the program as argv[0]. Programs rely on argv[0], and without it the kernel would
+            // pass an empty string.
             arguments.push(value.into());
         }
         Ok(CommandLine { program: value.into(), arguments })
     }
 
-    /// Combines the command with the image's Entrypoint and Cmd. `docs/tasks/images.md` has the rules, which are those of Mesos'
-    /// `docker/runtime` isolator and of its Docker containerizer.
+    /// Combines the command with the image's Entrypoint and Cmd. `docs/tasks/images.md` has the
+    /// rules, which are those of Mesos' `docker/runtime` isolator and of its Docker containerizer.
     pub(crate) fn in_image(
         command: Option<&v1::CommandInfo>,
         request: &ContainerRequest,
@@ -88,8 +89,9 @@ impl CommandLine {
         let kept_cmd_words =
             match (task_arguments.is_empty(), entrypoint.is_empty() && !request.is_docker) {
                 (true, _) => default_cmd.len(),
-                // The task gives arguments and there is no Entrypoint. As in Mesos, the first word of the image's Cmd stays
-                // the program, and the task's arguments replace the rest. Without a Cmd there is no program.
+                // The task gives arguments and there is no Entrypoint. As in Mesos, the first word
+                // of the image's Cmd stays the program, and the task's arguments replace the rest.
+                // Without a Cmd there is no program.
                 (false, true) if default_cmd.is_empty() => {
                     return Err(CommandError::missing_command(request));
                 }
@@ -150,8 +152,8 @@ mod tests {
     fn image_supplies_entrypoint_and_default_command() {
         const REFUSED: &str = "refused";
         let words = |text: &str| Vec::from_iter(text.split_whitespace().map(str::to_owned));
-        // Columns: shell, value, arguments, the image's Entrypoint and Cmd, and the expected command in a MESOS and in
-        // a DOCKER container.
+        // Columns: shell, value, arguments, the image's Entrypoint and Cmd, and the expected
+        // command in a MESOS and in a DOCKER container.
         for (shell, value, arguments, entrypoint, cmd, mesos, docker) in [
             (true, Some("v"), "a", "e", "c", "sh -c v", "sh -c v"),
             (true, None, "a", "e", "c", REFUSED, REFUSED),

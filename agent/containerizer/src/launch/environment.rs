@@ -61,16 +61,17 @@ pub(crate) enum EnvironmentError {
     LongSecrets { name: String },
 }
 
-/// Maximum total size of the secrets in an environment, the same as for secret files. The limit is needed because a
-/// short reference in a task can expand to a long secret.
+/// Maximum total size of the secrets in an environment, the same as for secret files. The limit is
+/// needed because a short reference in a task can expand to a long secret.
 const SECRET_BYTES_MAX: usize = 512 << 10;
-/// Fixed size that each secret adds towards [`SECRET_BYTES_MAX`], so that the number of lookups is limited too.
+/// Fixed size that each secret adds towards [`SECRET_BYTES_MAX`], so that the number of lookups is
+/// limited too.
 const SECRET_OVERHEAD_BYTES: usize = 256;
 
 /// Longest `NAME=value` that the kernel takes (`MAX_ARG_STRLEN`, less the zero byte at its end).
 const VARIABLE_BYTES_MAX: usize = (128 << 10) - 1;
-/// The kernel's cap on the total size of a program's environment and arguments. The kernel allows a quarter of the
-/// stack size limit, but never more than this cap.
+/// The kernel's cap on the total size of a program's environment and arguments. The kernel allows a
+/// quarter of the stack size limit, but never more than this cap.
 const TOTAL_BYTES_MAX: usize = 6 << 20;
 
 /// Builds a container's environment from these sources, of which later ones override earlier ones:
@@ -162,7 +163,8 @@ pub(super) fn environment(
     Ok(variables.into_iter().map(|(name, value)| (name.into(), value)).collect())
 }
 
-/// Returns the variables that Docker sets, followed by those of the image. Entries that are not `NAME=value` are skipped.
+/// Returns the variables that Docker sets, followed by those of the image. Entries that are not
+/// `NAME=value` are skipped.
 pub(super) fn image_variables(image: &Image, process: &ProcessSpec) -> Vec<(String, String)> {
     let hostname = process.hostname.clone().or_else(|| gethostname().ok()?.into_string().ok());
     let hostname = hostname.as_deref().map(|name| ("HOSTNAME", name));
@@ -358,7 +360,8 @@ mod tests {
         assert!(!build_environment(Vec::new(), &[]).expect("environment").contains_key("PORT"));
     }
 
-    /// A task must not be able to exhaust the agent's memory with thousands of variables that refer to the same secret.
+    /// A task must not be able to exhaust the agent's memory with thousands of variables that refer
+    /// to the same secret.
     #[test]
     fn stops_resolving_secrets_at_total_limit() {
         let secret = v1::Secret {

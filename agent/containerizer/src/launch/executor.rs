@@ -11,7 +11,8 @@ use mezzo_types::format_duration;
 /// Settings that are passed to executors.
 #[derive(Clone, Debug)]
 pub struct ExecutorSettings {
-    /// Variables that every executor gets unless its command sets them (`--executor-environment-variables`).
+    /// Variables that every executor gets unless its command sets them
+    /// (`--executor-environment-variables`).
     pub variables: Vec<(String, String)>,
     /// Shutdown grace period for executors that do not set their own.
     pub shutdown_grace: Duration,
@@ -23,7 +24,8 @@ pub struct ExecutorSettings {
     pub ip: Option<IpAddr>,
     /// Issues the executors' tokens, if they must authenticate.
     pub tokens: Option<ExecutorTokens>,
-    /// True to put the token into `MESOS_SLAVE_PID` too, which makes a v0 driver send it with every message.
+    /// True to put the token into `MESOS_SLAVE_PID` too, which makes a v0 driver send it with every
+    /// message.
     pub allow_v0: bool,
 }
 
@@ -43,7 +45,8 @@ impl Default for ExecutorSettings {
 }
 
 impl ExecutorSettings {
-    /// Returns the environment variables that an executor gets in addition to those of every container.
+    /// Returns the environment variables that an executor gets in addition to those of every
+    /// container.
     pub(super) fn environment_for(
         &self,
         executor: &v1::ExecutorInfo,
@@ -54,8 +57,8 @@ impl ExecutorSettings {
         let grace_period = grace_period
             .map(|period| Duration::from_nanos(u64::try_from(period.nanoseconds).unwrap_or(0)));
         let mut variables = vec![
-            // Always 0: this variable selects Mesos' HTTP command executor, and this agent runs command tasks without
-            // an executor.
+            // Always 0: this variable selects Mesos' HTTP command executor, and this agent runs
+            // command tasks without an executor.
             ("MESOS_HTTP_COMMAND_EXECUTOR", "0".to_owned()),
             (
                 "MESOS_EXECUTOR_SHUTDOWN_GRACE_PERIOD",
@@ -82,8 +85,8 @@ impl ExecutorSettings {
     }
 }
 
-/// Returns the variables that differ for an executor in its own network namespace, where the agent listens at
-/// `endpoint`.
+/// Returns the variables that differ for an executor in its own network namespace, where the agent
+/// listens at `endpoint`.
 pub(super) fn namespace_variables(
     spec: &ContainerSpec,
     endpoint: SocketAddr,

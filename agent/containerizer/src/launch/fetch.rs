@@ -1,4 +1,5 @@
-//! Fetches the URIs of a container into its sandbox, or into a directory that it shares with other containers.
+//! Fetches the URIs of a container into its sandbox, or into a directory that it shares with other
+//! containers.
 
 use std::path::Path;
 

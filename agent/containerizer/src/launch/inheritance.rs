@@ -1,5 +1,6 @@
-//! Keeps the user and the privileges of a subcontainer within those that its parent was launched with. No master sees
-//! such a launch, and the parent's processes are no source of truth, because the task controls them.
+//! Keeps the user and the privileges of a subcontainer within those that its parent was launched
+//! with. No master sees such a launch, and the parent's processes are no source of truth, because
+//! the task controls them.
 
 use std::io;
 
@@ -63,8 +64,8 @@ impl Inheritance {
         Ok(Inheritance { init, context, shares_processes })
     }
 
-    /// Returns the subcontainer's user: the parent's user, unless the parent is root and the request names a user.
-    /// `resolved` is the user that a task with the same request would get.
+    /// Returns the subcontainer's user: the parent's user, unless the parent is root and the
+    /// request names a user. `resolved` is the user that a task with the same request would get.
     pub(super) fn user(
         &self,
         spec: &ContainerSpec,
@@ -119,8 +120,8 @@ impl Inheritance {
         Ok(())
     }
 
-    /// Adds the parent's PID namespace to `plan`, if the request shares it. The user namespace is then shared too,
-    /// so that tools can inspect the parent's processes.
+    /// Adds the parent's PID namespace to `plan`, if the request shares it. The user namespace is
+    /// then shared too, so that tools can inspect the parent's processes.
     pub(super) fn join_namespaces(&self, plan: &mut IsolationPlan) -> io::Result<()> {
         if !self.shares_processes {
             return Ok(());
@@ -128,7 +129,8 @@ impl Inheritance {
         plan.parent_pid_namespace = Some(self.init.open_namespace("pid_for_children")?);
         plan.process.join_pid_namespace = true;
         (plan.process.pid_namespace, plan.process.nested_pid_namespace) = (false, false);
-        // With `SYS_ADMIN`, the parent could use binfmt_misc to replace the new init, which is in the host's PID namespace.
+        // With `SYS_ADMIN`, the parent could use binfmt_misc to replace the new init, which is in
+        // the host's PID namespace.
         let is_admin =
             capability_bit("SYS_ADMIN").is_some_and(|bit| self.context.capabilities & bit != 0);
         if self.context.user_namespace && !is_admin {

@@ -69,7 +69,8 @@ pub(super) struct Sources<'a> {
     pub(super) cancellation: &'a CancellationToken,
     /// The image of the root file system.
     pub(super) image: Option<&'a Image>,
-    /// The images of those volumes whose source is an image, in the order in which the request lists the volumes.
+    /// The images of those volumes whose source is an image, in the order in which the request
+    /// lists the volumes.
     pub(super) images: &'a [Image],
     /// The paths on the host of the external volumes, in the same order.
     pub(super) external_paths: &'a [PathBuf],
@@ -85,8 +86,8 @@ impl Sources<'_> {
     /// Returns the container's mounts, parents first: `/a` comes before `/a/b`. Blocks.
     pub(super) fn mounts(&self) -> Result<Vec<Mount>, MountError> {
         let mut mounts = Vec::new();
-        // Mount persistent volumes only in a container with an image. Other containers reach their volumes through
-        // symbolic links in the sandbox.
+        // Mount persistent volumes only in a container with an image. Other containers reach their
+        // volumes through symbolic links in the sandbox.
         for volume in self.persistent_volumes.iter().filter(|_| self.request.image.is_some()) {
             let source = self.sandbox_path(&volume.container_path);
             mounts.push(mount(&volume.container_path, volume.read_only, source)?);
@@ -136,8 +137,8 @@ impl Sources<'_> {
                 }
                 VolumeSource::Secret(_) => {
                     let file = format!("{SECRETS}/{}", secrets.next().unwrap_or(0));
-                    // A secret with a relative target needs no mount: a symbolic link in the sandbox points to its
-                    // file.
+                    // A secret with a relative target needs no mount: a symbolic link in the
+                    // sandbox points to its file.
                     if !target.starts_with('/') {
                         continue;
                     }
@@ -150,8 +151,8 @@ impl Sources<'_> {
         Ok(mounts)
     }
 
-    /// Returns the target of a volume that a mount of the sandbox's `path` would replace with an empty directory. The
-    /// launcher opens all sources before it mounts any volume.
+    /// Returns the target of a volume that a mount of the sandbox's `path` would replace with an
+    /// empty directory. The launcher opens all sources before it mounts any volume.
     fn hidden_volume(&self, path: &str) -> Option<&String> {
         let is_whole = path == ".";
         if is_whole
@@ -184,14 +185,16 @@ impl Sources<'_> {
             }
             resolved => resolved?,
         };
-        // A task with an image cannot read other processes itself, but can pass the directory to a task that can.
+        // A task with an image cannot read other processes itself, but can pass the directory to a
+        // task that can.
         if !self.request.privileged && self.proc_mounts.shows_processes(&host_path.path)? {
             return Err(HostPathError::ShowsProcesses(path.into()).into());
         }
         Ok(host_path)
     }
 
-    /// Mounts a path of the parent's sandbox, which may be in one of the parent's persistent volumes.
+    /// Mounts a path of the parent's sandbox, which may be in one of the parent's persistent
+    /// volumes.
     fn in_parent(&self, path: &str, target: &str, read_only: bool) -> Result<Mount, BoxError> {
         let parent = self.parent.ok_or(SourceError::NoParent)?;
         let mount = |source, read_only| {
@@ -215,8 +218,9 @@ impl Sources<'_> {
         FileAccess { uid: self.owner.uid, gid: self.owner.gid, groups: self.groups }
     }
 
-    /// Creates a missing directory directly below a persistent volume of a Docker container. For root, the directory gets the
-    /// owner and the mode of the image's directory at `target`, because such images switch to other users.
+    /// Creates a missing directory directly below a persistent volume of a Docker container. For
+    /// root, the directory gets the owner and the mode of the image's directory at `target`,
+    /// because such images switch to other users.
     fn create_in_volume(&self, path: &str, target: &str) -> Result<(), BoxError> {
         let (Some((volume, name)), Some(image)) =
             (volume_at(self.persistent_volumes, path), self.image)
@@ -242,9 +246,9 @@ impl Sources<'_> {
         Ok(volumes::create_subdirectory(&volume.path, name, owner, mode)?)
     }
 
-    /// Checks that the container's user may access `path`, if `path` is in a persistent volume. The launcher mounts the
-    /// path as root, so the mount would otherwise bypass the permissions in the volume. Returns the inode number of the
-    /// checked file, or 0 if no check is needed.
+    /// Checks that the container's user may access `path`, if `path` is in a persistent volume. The
+    /// launcher mounts the path as root, so the mount would otherwise bypass the permissions in the
+    /// volume. Returns the inode number of the checked file, or 0 if no check is needed.
     fn inode_in_volume(&self, path: &str) -> Result<u64, BoxError> {
         let Some((volume, rest)) =
             volume_at(self.persistent_volumes, path).filter(|_| !self.request.privileged)
@@ -254,19 +258,20 @@ impl Sources<'_> {
         Ok(volume.look_up(rest, self.user(), self.request.has_user_namespace())?)
     }
 
-    /// Resolves a volume source that is a path in the sandbox. Marathon uses such a path to mount a persistent volume
-    /// at a second location.
+    /// Resolves a volume source that is a path in the sandbox. Marathon uses such a path to mount a
+    /// persistent volume at a second location.
     fn sandbox_path(&self, path: &str) -> Result<MountSource, BoxError> {
         let path = match volume_at(self.persistent_volumes, path) {
-            // Resolve only the volume's own path. Symbolic links inside the volume are untrusted, because tasks create
-            // them.
+            // Resolve only the volume's own path. Symbolic links inside the volume are untrusted,
+            // because tasks create them.
             Some((volume, rest)) => volume.path.canonicalize()?.join(rest).components().collect(),
             None => PathBuf::from(path),
         };
         Ok(MountSource::Path(path_bytes(path)))
     }
 
-    /// Converts a user or group id of the container. An id that is too large appears there as `nobody`.
+    /// Converts a user or group id of the container. An id that is too large appears there as
+    /// `nobody`.
     fn host_id(&self, id: u32) -> u32 {
         if self.request.has_user_namespace() { host_id(id).unwrap_or(OVERFLOW_ID) } else { id }
     }
@@ -300,7 +305,8 @@ impl Sources<'_> {
                 is_cancelled: &|| self.cancellation.is_cancelled(),
             };
             volumes::fill_named(&path, |destination| {
-                // The copy changes the volume's owner and mode, which a reader must not do to another user.
+                // The copy changes the volume's owner and mode, which a reader must not do to
+                // another user.
                 if read_only && path.metadata()?.uid() != self.owner.uid {
                     return Ok(false);
                 }
@@ -311,8 +317,8 @@ impl Sources<'_> {
     }
 
     fn device(&self, path: &str) -> Result<MountSource, BoxError> {
-        // Resolve symbolic links once, and use the resolved path for both the check and the mount. A task could change
-        // a link between two lookups.
+        // Resolve symbolic links once, and use the resolved path for both the check and the mount.
+        // A task could change a link between two lookups.
         let node = real_device_path(Path::new(path));
         let node = node.ok_or_else(|| SourceError::NotADevice(path.to_owned()))?;
         let wanted = device_at(&node, Access::default())?;
@@ -332,8 +338,8 @@ impl Sources<'_> {
     }
 }
 
-/// Resolves the path of a device node. Returns `None` unless both `path` and the resolved path are in `/dev`.
-/// Elsewhere, a task could create symbolic links that make the lookup slow.
+/// Resolves the path of a device node. Returns `None` unless both `path` and the resolved path are
+/// in `/dev`. Elsewhere, a task could create symbolic links that make the lookup slow.
 fn real_device_path(path: &Path) -> Option<PathBuf> {
     if !is_in_device_directory(path) {
         return None;
@@ -341,8 +347,8 @@ fn real_device_path(path: &Path) -> Option<PathBuf> {
     real_path(path).ok().filter(|node| is_in_device_directory(node))
 }
 
-/// Returns the innermost persistent volume that contains the sandbox path `path`. Also returns `path` relative to that
-/// volume.
+/// Returns the innermost persistent volume that contains the sandbox path `path`. Also returns
+/// `path` relative to that volume.
 fn volume_at<'a>(
     volumes: &'a [PersistentVolume],
     path: &'a str,

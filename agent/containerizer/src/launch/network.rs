@@ -1,4 +1,5 @@
-//! Adds a container's network to its launch: the namespace, the host name, environment variables and `/etc` files.
+//! Adds a container's network to its launch: the namespace, the host name, environment variables
+//! and `/etc` files.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -19,8 +20,8 @@ use crate::isolators::IsolationPlan;
 use crate::networks::OwnNetwork;
 use crate::provisioner::{NETWORK_FILES, ProvisionError, create_error};
 
-/// Length of the default host name of a container with its own network. As in Docker, the host name is the beginning of
-/// the container id.
+/// Length of the default host name of a container with its own network. As in Docker, the host name
+/// is the beginning of the container id.
 const HOSTNAME_LENGTH: usize = 12;
 
 /// Makes the container's process join `network`.
@@ -72,7 +73,8 @@ pub(super) fn file_mounts(
             None if image.is_some() => target.into(),
             None => continue,
         };
-        // If the host lacks the file, skip the mount. The container then sees the empty file that is the mount point.
+        // If the host lacks the file, skip the mount. The container then sees the empty file that
+        // is the mount point.
         if let Ok(source) = source.canonicalize() {
             mounts.push(Mount::new(target, MountSource::Path(path_bytes(source)), true));
         }
@@ -105,8 +107,9 @@ fn write(path: &Path, content: &str) -> io::Result<()> {
     fs::set_permissions(path, Permissions::from_mode(0o644))
 }
 
-/// Updates the file that most containers on the host's network share, which saves each launch a directory and a file.
-/// The file is changed in place, so that running containers see the change too.
+/// Updates the file that most containers on the host's network share, which saves each launch a
+/// directory and a file. The file is changed in place, so that running containers see the change
+/// too.
 fn write_shared(path: &Path, content: &str) -> io::Result<()> {
     static WRITING: Mutex<()> = Mutex::new(());
     let _guard = WRITING.lock();

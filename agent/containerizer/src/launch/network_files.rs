@@ -9,8 +9,8 @@ use mezzo_types::DnsRequest;
 pub(super) const RESOLV_CONF: &str = "/etc/resolv.conf";
 const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 const LOOPBACK_HOSTS: &str = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n";
-/// Makes musl repeat a query every second for ten seconds, so that a restart of the agent only delays the answer. By
-/// default, musl sends its last query after 2.5 seconds.
+/// Makes musl repeat a query every second for ten seconds, so that a restart of the agent only
+/// delays the answer. By default, musl sends its last query after 2.5 seconds.
 const MUSL_RETRIES: &str = "timeout:10 attempts:10";
 
 /// The facts about a container that decide the content of its files.
@@ -25,7 +25,8 @@ pub(super) struct NetworkFiles<'a> {
 }
 
 impl NetworkFiles<'_> {
-    /// Returns the content of the file at `path`, or `None` if the host's file is right for the container.
+    /// Returns the content of the file at `path`, or `None` if the host's file is right for the
+    /// container.
     pub(super) fn content(&self, path: &str) -> Option<String> {
         let host_file = || fs::read_to_string(path).ok();
         let keeps_resolver = self.host_nameserver.is_none() && *self.dns == DnsRequest::default();
@@ -56,7 +57,8 @@ impl NetworkFiles<'_> {
         added.chain([format!("{}\n", base.trim_end())]).chain(own).collect()
     }
 
-    /// Takes each kind of setting from the task, or else from its network, or else from the host's file.
+    /// Takes each kind of setting from the task, or else from its network, or else from the host's
+    /// file.
     fn resolv_conf(&self, host_file: &str) -> String {
         let network = self.attachment.map(|own| own.dns.clone()).unwrap_or_default();
         let of_network = first_filled([network.search, Vec::from_iter(network.domain)]);
@@ -82,8 +84,8 @@ impl NetworkFiles<'_> {
         lines.concat()
     }
 
-    /// Puts the domains of a built-in network first and keeps the other domains, so that the short names of the cluster
-    /// do not displace those of the site.
+    /// Puts the domains of a built-in network first and keeps the other domains, so that the short
+    /// names of the cluster do not displace those of the site.
     fn search_domains(&self, of_network: Vec<String>, host_file: &str) -> Vec<String> {
         let of_task = self.dns.search.clone();
         let of_host = settings(host_file, &["search", "domain"]).last().unwrap_or_default();
@@ -94,8 +96,9 @@ impl NetworkFiles<'_> {
         }
     }
 
-    /// Lists the host's servers after the agent's, so that a task can resolve other names while the agent restarts.
-    /// That does not work with musl, which asks all servers at once and believes the first "no such name".
+    /// Lists the host's servers after the agent's, so that a task can resolve other names while the
+    /// agent restarts. That does not work with musl, which asks all servers at once and believes
+    /// the first "no such name".
     fn nameservers(&self, host_file: &str) -> Vec<String> {
         let texts = |servers: &[IpAddr]| Vec::from_iter(servers.iter().map(IpAddr::to_string));
         if !self.dns.servers.is_empty() {

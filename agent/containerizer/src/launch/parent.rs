@@ -19,8 +19,8 @@ pub(super) struct Parent {
     pub(super) inheritance: Option<Inheritance>,
 }
 
-/// Creates the network of a top-level container. For a nested container, waits for the parent instead, and copies its
-/// network and host name to `request`. Cancel-safe.
+/// Creates the network of a top-level container. For a nested container, waits for the parent
+/// instead, and copies its network and host name to `request`. Cancel-safe.
 pub(super) async fn join(
     shared: &Shared,
     spec: &ContainerSpec,

@@ -1,5 +1,5 @@
-//! Second step of a launch: validates the task, creates its sandbox and fetches its URIs. The container has no cgroup
-//! and no process yet.
+//! Second step of a launch: validates the task, creates its sandbox and fetches its URIs. The
+//! container has no cgroup and no process yet.
 
 use std::collections::BTreeMap;
 use std::os::fd::OwnedFd;
@@ -140,8 +140,8 @@ pub(super) fn prepare(
         plan.driver = DriverFiles::resolve(&plan.cdi.edits)
             .map_err(LaunchError::at_stage(LaunchStage::Isolate))?;
     }
-    // Set up the volumes before fetching files. A fetched archive could otherwise put a symbolic link at a volume's
-    // path that leads out of the sandbox.
+    // Set up the volumes before fetching files. A fetched archive could otherwise put a symbolic
+    // link at a volume's path that leads out of the sandbox.
     if !spec.is_pod() {
         add_file_systems(services, spec, launch, &sandbox, owner, &mut plan, cancellation)?;
     }
@@ -200,8 +200,8 @@ fn demand(
     ValidatedLaunch { request, parent, .. }: &ValidatedLaunch,
     user: &User,
 ) -> Result<ContainerDemand, LaunchError> {
-    // Only a command task can have limits above its requested resources (`TaskInfo.limits`). For an executor's
-    // container `limits` is empty, so its limits equal its requests.
+    // Only a command task can have limits above its requested resources (`TaskInfo.limits`). For an
+    // executor's container `limits` is empty, so its limits equal its requests.
     let limits = spec.task().map(|task| task.limits.clone()).unwrap_or_default();
     let demand = ContainerDemand::new(spec.resources.clone(), &limits)
         .and_then(|demand| demand.with_gpus(gpus.gpus_of(&spec.container_id)))
@@ -250,8 +250,8 @@ fn create_sandbox(
     Ok(sandbox)
 }
 
-/// Adds the container's file systems to the plan: its volumes, and either its image or a restricted view of the host's
-/// file system.
+/// Adds the container's file systems to the plan: its volumes, and either its image or a restricted
+/// view of the host's file system.
 fn add_file_systems(
     services: &Services<'_>,
     spec: &ContainerSpec,
@@ -271,7 +271,8 @@ fn add_file_systems(
             .map_err(LaunchError::at_stage(LaunchStage::Network))?;
     match (image, &mut plan.process.confinement) {
         (Some(image), _) => {
-            // Without confinement, the parent or a sibling may need the directory that this step closes.
+            // Without confinement, the parent or a sibling may need the directory that this step
+            // closes.
             if launch.parent.is_none() || services.isolators.names().contains(&"confinement") {
                 sandbox.open_to_container().map_err(sandbox_error)?;
             }

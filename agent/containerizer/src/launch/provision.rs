@@ -1,9 +1,9 @@
-//! The launch steps that only containers with images need: protecting the images from garbage collection, creating the
-//! writable layer and obtaining a user namespace.
+//! The launch steps that only containers with images need: protecting the images from garbage
+//! collection, creating the writable layer and obtaining a user namespace.
 //!
-//! This work runs on a second thread while the first thread creates the sandbox, so it does not delay the start. The
-//! second thread has less to do, so it also creates the container's cgroup. A launch without images uses only one
-//! thread, which costs less CPU time.
+//! This work runs on a second thread while the first thread creates the sandbox, so it does not
+//! delay the start. The second thread has less to do, so it also creates the container's cgroup. A
+//! launch without images uses only one thread, which costs less CPU time.
 
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
@@ -23,8 +23,9 @@ use crate::sandbox::FileOwner;
 /// A result that the background job will send; `None` if the job does not produce this result.
 type PendingResult<T> = Option<oneshot::Receiver<Result<T, LaunchError>>>;
 
-/// The background job that prepares a container with images. Call [`finish`](Self::finish) even if the launch fails.
-/// Otherwise the job could still be creating the cgroup or files while the container is being removed.
+/// The background job that prepares a container with images. Call [`finish`](Self::finish) even if
+/// the launch fails. Otherwise the job could still be creating the cgroup or files while the
+/// container is being removed.
 #[derive(Default)]
 #[must_use]
 pub(super) struct ProvisionJob {
@@ -49,7 +50,8 @@ impl ProvisionJob {
         let (provisioner, user_namespaces) = (Arc::clone(provisioner), Arc::clone(user_namespaces));
         let (cgroups, id, launch) = (cgroups.cloned(), id.clone(), Arc::clone(launch));
         blocking::spawn(move || {
-            // Ignore failed sends: if the agent is stopping, the launch no longer waits for the results.
+            // Ignore failed sends: if the agent is stopping, the launch no longer waits for the
+            // results.
             if let Some((cgroups, cgroup_sender)) = cgroups.zip(cgroup_sender) {
                 let cgroup = cgroups.create_as(id.as_str(), launch.is_revocable);
                 let _ =
@@ -68,7 +70,8 @@ impl ProvisionJob {
         receive(self.cgroup.take()).await
     }
 
-    /// Waits for all work on this container. Returns the container's user namespace, if it has its own.
+    /// Waits for all work on this container. Returns the container's user namespace, if it has its
+    /// own.
     pub(super) async fn finish(self) -> Result<Option<OwnedFd>, LaunchError> {
         Ok(receive(self.user_namespace).await?.flatten())
     }

@@ -21,10 +21,11 @@ use crate::blocking;
 use crate::launch_limits::FetchSlots;
 use crate::secrets::{Recipient, Secrets};
 
-/// Delay before the first progress report of a pull. An image that is already in the store is ready sooner, and causes
-/// no report.
+/// Delay before the first progress report of a pull. An image that is already in the store is ready
+/// sooner, and causes no report.
 const FIRST_REPORT_DELAY: Duration = Duration::from_millis(100);
-/// Pause after the first progress report. Each report is a status update, so the pause doubles up to [`PAUSE_MAX`].
+/// Pause after the first progress report. Each report is a status update, so the pause doubles up
+/// to [`PAUSE_MAX`].
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
@@ -37,7 +38,8 @@ pub(super) struct Services<'a> {
     pub(super) events: &'a mpsc::Sender<ContainerEvent>,
 }
 
-/// Returns the images in the order of [`ContainerRequest::images`]. Dropping the future cancels the pulls.
+/// Returns the images in the order of [`ContainerRequest::images`]. Dropping the future cancels the
+/// pulls.
 pub(super) async fn pull_images(
     services: &Services<'_>,
     spec: &Arc<ContainerSpec>,
@@ -60,8 +62,8 @@ pub(super) async fn pull_images(
     Ok(images)
 }
 
-/// Pulls an image. If the registry does not deliver it, a Docker container tries a login among its URIs. With this
-/// order, the files of containers with public images are downloaded only once.
+/// Pulls an image. If the registry does not deliver it, a Docker container tries a login among its
+/// URIs. With this order, the files of containers with public images are downloaded only once.
 async fn pull(
     services: &Services<'_>,
     spec: &Arc<ContainerSpec>,
@@ -92,7 +94,8 @@ async fn pull(
     }
     let fetcher = services.fetcher.clone();
     let login = in_fetch_slot(services, spec, move |spec, cancellation| {
-        // Only the image can name the task's user. Root of a container has no privileges on the host.
+        // Only the image can name the task's user. Root of a container has no privileges on the
+        // host.
         let user = FileAccess { uid: HOST_ID_OF_ROOT, gid: HOST_ID_OF_ROOT, groups: &[] };
         fetcher.docker_config(spec.uris(), Some(user), &spec.tenant(), cancellation)
     });
@@ -144,13 +147,15 @@ async fn in_fetch_slot<T: Send + 'static>(
 ) -> Result<T, LaunchError> {
     let _fetch_slot = services.fetch_slots.acquire(&spec.framework_id, &spec.tenant()).await;
     let spec = Arc::clone(spec);
-    // End the work when this future is dropped. Otherwise the work would occupy a thread without holding a slot.
+    // End the work when this future is dropped. Otherwise the work would occupy a thread without
+    // holding a slot.
     let cancellation = CancellationToken::new();
     let _cancel_on_drop = cancellation.clone().drop_guard();
     Ok(blocking::spawn(move || work(&spec, &cancellation)).await?)
 }
 
-/// Emits an event when the pull has begun, and then whenever it has made progress, at growing intervals.
+/// Emits an event when the pull has begun, and then whenever it has made progress, at growing
+/// intervals.
 async fn report_progress(
     services: &Services<'_>,
     spec: &ContainerSpec,
@@ -169,7 +174,8 @@ async fn report_progress(
     }
 }
 
-/// Returns a function that takes the number of fetched URIs, and reports it during a slow download for a task in a pod.
+/// Returns a function that takes the number of fetched URIs, and reports it during a slow download
+/// for a task in a pod.
 pub(super) fn fetch_reporter(
     spec: &ContainerSpec,
     events: &mpsc::Sender<ContainerEvent>,

@@ -1,4 +1,5 @@
-//! Specifies the root file system of a container with an image, with the files and devices that it gets from the host.
+//! Specifies the root file system of a container with an image, with the files and devices that it
+//! gets from the host.
 
 use std::path::Path;
 
@@ -45,8 +46,8 @@ pub(super) fn add(
     }
 }
 
-/// Appends the task's `volumes`, which are sorted parents first. An anonymous volume shows only the image, so the network
-/// files, driver files and devices below it are moved behind it.
+/// Appends the task's `volumes`, which are sorted parents first. An anonymous volume shows only the
+/// image, so the network files, driver files and devices below it are moved behind it.
 pub(super) fn add_volumes(mounts: &mut Vec<Mount>, volumes: Vec<Mount>) {
     let is_anonymous = |mount: &Mount| matches!(mount.source, Some(MountSource::RootfsPath(_)));
     for volume in volumes {

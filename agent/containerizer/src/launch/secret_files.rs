@@ -1,4 +1,5 @@
-//! Secret volumes: files that exist only in the container's memory, with symbolic links to them at the requested paths.
+//! Secret volumes: files that exist only in the container's memory, with symbolic links to them at
+//! the requested paths.
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
@@ -49,8 +50,8 @@ pub(super) enum SecretFileError {
     },
 }
 
-/// Returns the content of each secret volume, with `variables` inserted into templates. Blocks until the secrets are
-/// resolved or the launch is cancelled.
+/// Returns the content of each secret volume, with `variables` inserted into templates. Blocks
+/// until the secrets are resolved or the launch is cancelled.
 pub(super) fn contents(
     spec: &ContainerSpec,
     request: &ContainerRequest,
@@ -83,8 +84,9 @@ pub(super) fn modes(request: &ContainerRequest) -> Vec<u32> {
     files(request).map(|(_, file)| file.mode.unwrap_or(default)).collect()
 }
 
-/// Creates the mount point of the files, and a symbolic link for each relative path. A file with an absolute path is
-/// mounted there instead. `visible_path` is the sandbox's path as the container sees it.
+/// Creates the mount point of the files, and a symbolic link for each relative path. A file with an
+/// absolute path is mounted there instead. `visible_path` is the sandbox's path as the container
+/// sees it.
 pub(super) fn link(
     request: &ContainerRequest,
     sandbox: &Sandbox,
@@ -105,7 +107,8 @@ pub(super) fn link(
         .map_err(|errno| SecretFileError::Link { path: SECRETS.to_owned(), source: errno.into() })
 }
 
-/// Returns the secret volumes with their paths. The position of a volume is the name of its file in [`SECRETS`].
+/// Returns the secret volumes with their paths. The position of a volume is the name of its file in
+/// [`SECRETS`].
 fn files(request: &ContainerRequest) -> impl Iterator<Item = (&str, &FileRequest)> {
     request.volumes.iter().filter_map(|volume| match &volume.source {
         VolumeSource::Secret(file) => Some((volume.target.as_str(), file)),

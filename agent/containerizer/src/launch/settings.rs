@@ -1,4 +1,5 @@
-//! Applies the namespaces, capabilities and resource limits that a container asks for, within the agent's policy.
+//! Applies the namespaces, capabilities and resource limits that a container asks for, within the
+//! agent's policy.
 
 use mezzo_agent_container::{Confinement, Namespaces, ProcessSpec, ResourceLimit};
 use mezzo_agent_images::Image;
@@ -12,7 +13,8 @@ use nix::libc;
 
 const NEEDS_PRIVILEGED: &str = "it needs an agent that was started with --allow-privileged";
 
-/// The agent's settings, and the task's user and network, which together decide what a container may ask for.
+/// The agent's settings, and the task's user and network, which together decide what a container
+/// may ask for.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Policy {
     /// The agent was started with `--allow-privileged`.
@@ -23,8 +25,8 @@ pub(super) struct Policy {
     pub(super) uses_cni: bool,
 }
 
-/// Applies the container settings in `request`, such as namespaces and capabilities, to `process`, which the isolators
-/// have already filled in. Fails if `policy` forbids a setting.
+/// Applies the container settings in `request`, such as namespaces and capabilities, to `process`,
+/// which the isolators have already filled in. Fails if `policy` forbids a setting.
 pub(super) fn apply(
     request: &ContainerRequest,
     policy: Policy,
@@ -44,8 +46,8 @@ pub(super) fn apply(
     Ok(())
 }
 
-/// Rejects a privileged container unless the agent allows privileged containers. Called early in the launch, so that no
-/// image is pulled in vain.
+/// Rejects a privileged container unless the agent allows privileged containers. Called early in
+/// the launch, so that no image is pulled in vain.
 pub(super) fn check_privileged(
     request: &ContainerRequest,
     is_allowed: bool,
@@ -79,8 +81,8 @@ fn set_namespaces(
     if request.host_pid_namespace && !may_share {
         return Err(ContainerError::new("sharing the host's PID namespace", NEEDS_PRIVILEGED));
     }
-    // Restrict sharing the host's IPC namespace too, because shared memory segments that the task creates there would
-    // outlive the task.
+    // Restrict sharing the host's IPC namespace too, because shared memory segments that the task
+    // creates there would outlive the task.
     if request.host_ipc_namespace && !may_share {
         return Err(ContainerError::new("sharing the host's IPC namespace", NEEDS_PRIVILEGED));
     }
@@ -128,13 +130,13 @@ fn set_capabilities(
     };
     let allowed = confinement.capabilities
         | ping_capability(request, policy, policy.is_root || !confinement.no_new_privileges);
-    // When root executes a program, it gains all capabilities of its bounding set. So for root, use the requested
-    // effective capabilities as the bounding set.
+    // When root executes a program, it gains all capabilities of its bounding set. So for root, use
+    // the requested effective capabilities as the bounding set.
     let bounding_set = wanted.effective.filter(|_| policy.is_root);
     let bounding_set = bounding_set.unwrap_or_else(|| wanted.bounding_set(allowed));
     let ambient = wanted.effective.filter(|_| !policy.is_root).unwrap_or(0) & bounding_set;
-    // Restrict the requested capabilities only for a task without an image. A task with an image normally runs in a
-    // user namespace, where capabilities give no power over the host.
+    // Restrict the requested capabilities only for a task without an image. A task with an image
+    // normally runs in a user namespace, where capabilities give no power over the host.
     if request.image.is_none() {
         if bounding_set & !allowed != 0 {
             let rule = "each of them must be in the agent's --bounding-capabilities";
@@ -145,8 +147,9 @@ fn set_capabilities(
             return Err(ContainerError::new(setting, NEEDS_PRIVILEGED));
         }
     }
-    // To speed up launches, the launcher forks containers from a prepared process, the zygote. The zygote has the
-    // default capabilities, so do not use it for a container that needs other capabilities.
+    // To speed up launches, the launcher forks containers from a prepared process, the zygote. The
+    // zygote has the default capabilities, so do not use it for a container that needs other
+    // capabilities.
     process.use_zygote &= bounding_set == confinement.capabilities;
     confinement.capabilities = bounding_set;
     confinement.no_new_privileges =
@@ -155,21 +158,24 @@ fn set_capabilities(
     Ok(())
 }
 
-/// Returns `NET_RAW` if the container can do no harm with it, and otherwise the empty set. Many distributions give `ping`
-/// this file capability, and the kernel executes such a file only if the capability is in the bounding set.
+/// Returns `NET_RAW` if the container can do no harm with it, and otherwise the empty set. Many
+/// distributions give `ping` this file capability, and the kernel executes such a file only if the
+/// capability is in the bounding set.
 ///
-/// The built-in networks drop forged packets. A CNI network may not, so there the capability must be without effect.
+/// The built-in networks drop forged packets. A CNI network may not, so there the capability must
+/// be without effect.
 fn ping_capability(request: &ContainerRequest, policy: Policy, can_gain_capabilities: bool) -> u64 {
     let is_harmless = request.network != NetworkMode::Host
         && (!policy.uses_cni || request.has_user_namespace() || !can_gain_capabilities);
     capability_bit("NET_RAW").filter(|_| is_harmless).unwrap_or(0)
 }
 
-/// Validates an rlimit that a task requests. Unless the agent allows privileged containers, the value must not exceed
-/// the agent's own hard limit: a higher value could give the task real-time priority or more kernel memory.
+/// Validates an rlimit that a task requests. Unless the agent allows privileged containers, the
+/// value must not exceed the agent's own hard limit: a higher value could give the task real-time
+/// priority or more kernel memory.
 ///
-/// `RLIMIT_MEMLOCK` is exempt, because databases and RDMA programs commonly raise it. A cap would protect little: the
-/// limit applies per process, and a task can also pin pages in pipes.
+/// `RLIMIT_MEMLOCK` is exempt, because databases and RDMA programs commonly raise it. A cap would
+/// protect little: the limit applies per process, and a task can also pin pages in pipes.
 fn resource_limit(limit: Rlimit, policy: Policy) -> Result<ResourceLimit, ContainerError> {
     let Rlimit { kind, soft, hard } = limit;
     let invalid =

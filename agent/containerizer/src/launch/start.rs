@@ -1,5 +1,5 @@
-//! Last steps of a launch: creates the container's cgroup, runs the isolators, and asks the launcher to start the
-//! process.
+//! Last steps of a launch: creates the container's cgroup, runs the isolators, and asks the
+//! launcher to start the process.
 
 use std::ffi::OsStr;
 use std::io;
@@ -44,8 +44,8 @@ pub(super) struct Services<'a> {
     pub(super) context_path: PathBuf,
 }
 
-/// A container whose cgroup exists and whose isolators have run their `isolate` step. Its process has not been started
-/// yet.
+/// A container whose cgroup exists and whose isolators have run their `isolate` step. Its process
+/// has not been started yet.
 pub(super) struct IsolatedContainer {
     container: Arc<Container>,
     plan: IsolationPlan,
@@ -76,8 +76,8 @@ impl SentRequest {
     }
 }
 
-/// Asks the launcher to start the container's command. Makes short blocking calls. Also awaits the `attach` step of the
-/// isolators if an isolator has asked for that step.
+/// Asks the launcher to start the container's command. Makes short blocking calls. Also awaits the
+/// `attach` step of the isolators if an isolator has asked for that step.
 pub(super) async fn start(
     services: &Services<'_>,
     IsolatedContainer { container, plan, sandbox }: IsolatedContainer,
@@ -117,17 +117,17 @@ pub(super) fn open_pod(pods: &Pods, pod: IsolatedContainer) -> Result<SentReques
     Ok(SentRequest::default())
 }
 
-/// Applies all limits that can be set before the container has a process. Creates the container's cgroup first if
-/// `cgroup` is `None`. Also writes the task's user and restrictions to the context file, so that checks and
-/// `mezzo exec` can run with the same settings.
+/// Applies all limits that can be set before the container has a process. Creates the container's
+/// cgroup first if `cgroup` is `None`. Also writes the task's user and restrictions to the context
+/// file, so that checks and `mezzo exec` can run with the same settings.
 pub(super) async fn isolate(
     services: &Services<'_>,
     spec: &ContainerSpec,
     PreparedLaunch { demand, mut plan, sandbox }: PreparedLaunch,
     cgroup: Option<ContainerCgroup>,
 ) -> Result<IsolatedContainer, LaunchError> {
-    // Decide between eBPF and cgroup v1 for device access control before creating the container's cgroup. If cgroup v1
-    // is chosen, the cgroup must also be created in the v1 devices hierarchy.
+    // Decide between eBPF and cgroup v1 for device access control before creating the container's
+    // cgroup. If cgroup v1 is chosen, the cgroup must also be created in the v1 devices hierarchy.
     services.device_access.guard_for(&plan.grant.devices);
     let cgroup = cgroup.map_or_else(
         || services.cgroups.create_as(spec.container_id.as_str(), spec.is_revocable()),
@@ -166,8 +166,9 @@ pub(super) async fn isolate(
     if has_limits {
         services.accounts.admit(owner, &container.cgroup, &plan.grant).map_err(isolation_error)?;
     }
-    // Hide the agent's pinned eBPF objects from the container. This must come after `admit`, which waits until the
-    // bpffs is mounted: `hide_pins` does nothing for a directory that is not a bpffs.
+    // Hide the agent's pinned eBPF objects from the container. This must come after `admit`, which
+    // waits until the bpffs is mounted: `hide_pins` does nothing for a directory that is not a
+    // bpffs.
     if let Some(confinement) = &mut plan.process.confinement {
         visibility::hide_pins(confinement, services.bpffs);
     }
@@ -185,7 +186,8 @@ pub(super) async fn isolate(
     Ok(IsolatedContainer { container, plan, sandbox })
 }
 
-/// Sends the launch request to the launcher. The returned channel gets the pid if the launcher creates the process.
+/// Sends the launch request to the launcher. The returned channel gets the pid if the launcher
+/// creates the process.
 fn send_launch_request(
     services: &Services<'_>,
     client: &LauncherClient,
@@ -240,8 +242,9 @@ fn send_launch_request(
     Ok(receiver)
 }
 
-/// Runs the isolators' `attach` step while the container's first process is paused, then tells that process through
-/// `socket` to continue. If `socket` is dropped before that, the process exits without running the command.
+/// Runs the isolators' `attach` step while the container's first process is paused, then tells that
+/// process through `socket` to continue. If `socket` is dropped before that, the process exits
+/// without running the command.
 async fn attach(
     isolators: &Isolators,
     container: &Container,
@@ -250,8 +253,8 @@ async fn attach(
 ) -> Result<(), LaunchError> {
     socket.set_nonblocking(true).map_err(isolation_error)?;
     let mut socket = tokio::net::UnixStream::from_std(socket).map_err(isolation_error)?;
-    // Wait until the container's process has paused for the isolators. If the process fails before that, return `Ok`:
-    // the launcher reports the failure as an event.
+    // Wait until the container's process has paused for the isolators. If the process fails before
+    // that, return `Ok`: the launcher reports the failure as an event.
     let Ok(process) = wait_until_paused(pid, &mut socket).await else { return Ok(()) };
     let container = Container { process: Some(process), ..container.clone() };
     isolators.attach(&container).await.map_err(isolation_error)?;

@@ -8,7 +8,8 @@ use mezzo_types::{ContainerRequest, ROUTER_USER};
 use nix::errno::Errno;
 use nix::unistd::{Gid, Uid, getgrouplist};
 
-/// The user that a task runs as. All ids are the ids that the host sees, even if an image defines the user.
+/// The user that a task runs as. All ids are the ids that the host sees, even if an image defines
+/// the user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User {
     pub name: String,
@@ -63,8 +64,9 @@ pub enum UserError {
 }
 
 impl User {
-    /// Resolves the user of a container with an image, using the image's `/etc/passwd` and `/etc/group`. The user is
-    /// the one that the task names, else the image's default user, else the framework's user.
+    /// Resolves the user of a container with an image, using the image's `/etc/passwd` and
+    /// `/etc/group`. The user is the one that the task names, else the image's default user, else
+    /// the framework's user.
     pub(super) fn in_image(
         spec: &ContainerSpec,
         request: &ContainerRequest,
@@ -75,8 +77,8 @@ impl User {
         let mut user = match request.overrides.user.as_ref().or(command_user).or(image_user) {
             Some(name) => User::from(image.resolve_user(name)?),
             None => match image.resolve_user(&spec.user) {
-                // The framework's user is an account on the agent's host, so most images do not know it. In that case,
-                // look up its uid and gids on the host.
+                // The framework's user is an account on the agent's host, so most images do not
+                // know it. In that case, look up its uid and gids on the host.
                 Err(images::UserError::Unknown { .. }) => {
                     User { home: "/".to_owned(), ..User::find(&spec.user)? }
                 }
@@ -92,8 +94,8 @@ impl User {
         Ok(user)
     }
 
-    /// Returns the owner of a pod's files: root of the containers, which has no privileges on the host. The master
-    /// authorizes only the users of the pod's tasks.
+    /// Returns the owner of a pod's files: root of the containers, which has no privileges on the
+    /// host. The master authorizes only the users of the pod's tasks.
     pub(super) fn of_pod() -> Self {
         let id = HOST_ID_OF_ROOT;
         User { name: "root".to_owned(), uid: id, gid: id, groups: vec![id], home: "/".to_owned() }
@@ -104,8 +106,9 @@ impl User {
         matches!(self.uid, 0 | HOST_ID_OF_ROOT)
     }
 
-    /// Checks that a task may run as this user. Rejects the non-root user that runs the master on this machine
-    /// (`master_user`), because a task of that user could take over the master, and through the master the agent.
+    /// Checks that a task may run as this user. Rejects the non-root user that runs the master on
+    /// this machine (`master_user`), because a task of that user could take over the master, and
+    /// through the master the agent.
     pub(super) fn for_task(self, master_user: Option<u32>) -> Result<Self, UserError> {
         let user = self;
         if mezzo_agent_sys::is_rootless() {
@@ -115,13 +118,13 @@ impl User {
                 false => Err(UserError::NotOfAgent { name: user.name }),
             };
         }
-        // Masters check only the user name when they decide whether a task may run as root, so reject other names for
-        // uid 0.
+        // Masters check only the user name when they decide whether a task may run as root, so
+        // reject other names for uid 0.
         if user.uid == 0 && user.name != "root" {
             return Err(UserError::OtherRoot { name: user.name });
         }
-        // Refuse to run a task as the user that runs the master. Root is exempt, because the master's
-        // `--root-submissions` flag decides whether tasks may run as root.
+        // Refuse to run a task as the user that runs the master. Root is exempt, because the
+        // master's `--root-submissions` flag decides whether tasks may run as root.
         if user.uid != 0 && Some(user.uid) == master_user {
             return Err(UserError::RunsMaster { name: user.name });
         }
@@ -181,8 +184,8 @@ mod tests {
         assert!(User::find("root").unwrap().for_task(Some(0)).is_ok());
     }
 
-    /// The agent must refuse an alias of root, such as `toor`. The master does not know the users of the agent's
-    /// machine, so it can refuse only the names `root` and `0`.
+    /// The agent must refuse an alias of root, such as `toor`. The master does not know the users
+    /// of the agent's machine, so it can refuse only the names `root` and `0`.
     #[test]
     fn refuses_other_names_of_root() {
         let toor = User { name: "toor".to_owned(), ..User::find("root").expect("exists") };

@@ -1,5 +1,5 @@
-//! Lets a burst of launches share one lookup of their user. A lookup asks every source of the name service for the
-//! user's groups, and a source may be a remote server.
+//! Lets a burst of launches share one lookup of their user. A lookup asks every source of the name
+//! service for the user's groups, and a source may be a remote server.
 
 use std::time::{Duration, Instant};
 

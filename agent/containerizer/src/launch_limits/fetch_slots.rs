@@ -1,14 +1,14 @@
 //! Limits the number of launches that wait for a download or a secret resolver.
 //!
-//! Each such launch needs a *slot*. A download can last hours, so one role must not be able to take all slots.
-//! Three thresholds on the number of slots in use prevent that:
+//! Each such launch needs a *slot*. A download can last hours, so one role must not be able to take
+//! all slots. Three thresholds on the number of slots in use prevent that:
 //!
 //! - below [`SHARED_SLOTS`], any launch gets a slot; roles with the fewest slots go first;
 //! - below [`ROLE_SLOTS`], a launch gets a slot if its role has no slot yet;
 //! - below [`TOTAL_SLOTS`], a launch gets a slot if its principal has no slot yet.
 //!
-//! A role is a top-level role of one framework here. One principal can use many frameworks and roles.
-//! That is the reason for the third threshold, and for [`PRINCIPAL_SLOTS`].
+//! A role is a top-level role of one framework here. One principal can use many frameworks and
+//! roles. That is the reason for the third threshold, and for [`PRINCIPAL_SLOTS`].
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -19,15 +19,16 @@ use mezzo_types::{FrameworkId, Principal};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-/// A role that already has a download slot gets another slot only while fewer than this many are in use.
+/// A role that already has a download slot gets another slot only while fewer than this many are in
+/// use.
 const SHARED_SLOTS: usize = 8;
 /// A role without a download slot gets its first slot while fewer than this many slots are in use.
 const ROLE_SLOTS: usize = 64;
-/// Maximum number of slots of one principal. The rest of [`ROLE_SLOTS`] is left for the roles of other
-/// principals.
+/// Maximum number of slots of one principal. The rest of [`ROLE_SLOTS`] is left for the roles of
+/// other principals.
 const PRINCIPAL_SLOTS: usize = ROLE_SLOTS / 2;
-/// Maximum number of download slots; each slot in use occupies a thread. Once `ROLE_SLOTS` slots are in use
-/// in total, only a principal that has no slot yet gets another.
+/// Maximum number of download slots; each slot in use occupies a thread. Once `ROLE_SLOTS` slots
+/// are in use in total, only a principal that has no slot yet gets another.
 const TOTAL_SLOTS: usize = 128;
 
 /// Identifies a launch that has or awaits a download slot. A later launch has a higher number.
@@ -39,13 +40,15 @@ type Role = (FrameworkId, String);
 /// The launches of one role.
 #[derive(Debug, Default)]
 struct Launches {
-    /// The role's principal. All unauthenticated frameworks have `None`, and so count as one principal.
+    /// The role's principal. All unauthenticated frameworks have `None`, and so count as one
+    /// principal.
     principal: Option<Principal>,
     running: usize,
     waiting: BTreeSet<Ticket>,
 }
 
-/// Chooses the launch that gets the next slot. Memory use is proportional to the number of running and queued launches.
+/// Chooses the launch that gets the next slot. Memory use is proportional to the number of running
+/// and queued launches.
 #[derive(Debug, Default)]
 struct Queue {
     /// Roles with running or queued launches.
@@ -113,8 +116,8 @@ impl Queue {
     }
 }
 
-/// Limits how many launches may download files or resolve secrets at the same time. Each such launch takes a slot, or
-/// queues until a slot is free. Cheap to clone.
+/// Limits how many launches may download files or resolve secrets at the same time. Each such
+/// launch takes a slot, or queues until a slot is free. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FetchSlots(Arc<Mutex<State>>);
 
@@ -128,13 +131,15 @@ struct State {
 impl State {
     fn grant_slots(&mut self) {
         while let Some(ticket) = self.queue.poll_start() {
-            // The send fails if the launch was cancelled. Dropping that launch's `Slot` then releases the slot.
+            // The send fails if the launch was cancelled. Dropping that launch's `Slot` then
+            // releases the slot.
             let _ = self.waiting.remove(&ticket).map(|sender| sender.send(()));
         }
     }
 }
 
-/// A launch's claim on a download slot, either granted or still queued. Dropping it frees the slot or leaves the queue.
+/// A launch's claim on a download slot, either granted or still queued. Dropping it frees the slot
+/// or leaves the queue.
 #[derive(Debug)]
 pub(crate) struct Slot {
     slots: FetchSlots,
@@ -143,8 +148,8 @@ pub(crate) struct Slot {
 }
 
 impl FetchSlots {
-    /// Waits until a launch of this role may start a download or call a secret resolver. Dropping the result frees
-    /// the slot for another launch. Cancel-safe.
+    /// Waits until a launch of this role may start a download or call a secret resolver. Dropping
+    /// the result frees the slot for another launch. Cancel-safe.
     pub(crate) async fn acquire(&self, framework: &FrameworkId, tenant: &Tenant) -> Slot {
         let Tenant { principal, role } = tenant.top_level();
         let role = (framework.clone(), role);
@@ -158,7 +163,8 @@ impl FetchSlots {
             state.grant_slots();
             Slot { slots: self.clone(), role, ticket }
         };
-        // This cannot fail: the sender is dropped only after it was used, or when `slot` is dropped.
+        // This cannot fail: the sender is dropped only after it was used, or when `slot` is
+        // dropped.
         let _ = grant_receiver.await;
         slot
     }
@@ -191,8 +197,8 @@ mod tests {
     }
 
     fn step() -> impl Strategy<Value = Step> {
-        // Generate more frameworks and principals than there are slots, and let one framework make most of the
-        // requests.
+        // Generate more frameworks and principals than there are slots, and let one framework make
+        // most of the requests.
         prop_oneof![
             3 => Just(Step::Enter(0)),
             3 => any::<u8>().prop_map(Step::Enter),
@@ -272,8 +278,8 @@ mod tests {
         .await
     }
 
-    /// A principal must not be able to take all download slots by registering many frameworks whose downloads never
-    /// end.
+    /// A principal must not be able to take all download slots by registering many frameworks whose
+    /// downloads never end.
     #[tokio::test]
     async fn a_principal_with_many_frameworks_does_not_delay_another_principal() {
         let slots = FetchSlots::default();

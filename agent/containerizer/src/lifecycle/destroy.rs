@@ -1,7 +1,7 @@
 //! Removal of a container from the kernel.
 //!
-//! The cgroup is removed after the isolators have cleaned up. If a step keeps failing or the agent is killed, the next start of
-//! the agent finds the cgroup and destroys the container again.
+//! The cgroup is removed after the isolators have cleaned up. If a step keeps failing or the agent
+//! is killed, the next start of the agent finds the cgroup and destroys the container again.
 
 use std::sync::{Arc, Once};
 
@@ -14,8 +14,8 @@ use crate::isolators::BoxError;
 use crate::shared::Shared;
 use crate::{blocking, retry};
 
-/// Kills the remaining processes, lets the isolators clean up, and removes the cgroup and the container's eBPF
-/// accounting entries.
+/// Kills the remaining processes, lets the isolators clean up, and removes the cgroup and the
+/// container's eBPF accounting entries.
 pub(super) async fn destroy(shared: &Arc<Shared>, id: &ContainerId, state: State) {
     let steps = remove(Arc::clone(shared), id.clone(), state);
     if let Err(error) = blocking::run_limited(steps, || shared.destroy_permits.acquire()).await {
@@ -77,8 +77,8 @@ async fn remove_cgroup(
         return Ok(());
     };
     mezzo_fault_points::hit!("agent.destroy.killed");
-    // A pid namespace ends with its init, so no process of the task can be left in a v1 hierarchy. Subcontainers may
-    // still run, and `populated` finds those.
+    // A pid namespace ends with its init, so no process of the task can be left in a v1 hierarchy.
+    // Subcontainers may still run, and `populated` finds those.
     let has_pid_namespace = container.as_ref().is_some_and(|container| container.namespaces.pid);
     let is_empty =
         state == State::Ended && has_pid_namespace && matches!(cgroup.populated(), Ok(false));
@@ -89,16 +89,16 @@ async fn remove_cgroup(
         shared.isolators.cleanup(&container).await?;
     }
     if cgroup.remove().await.is_err() {
-        // The removal can fail because a process that was still starting has joined the cgroup after the kill. Kill
-        // again, and retry.
+        // The removal can fail because a process that was still starting has joined the cgroup
+        // after the kill. Kill again, and retry.
         retry(|| cgroup.destroy()).await?;
     }
     mezzo_fault_points::hit!("agent.destroy.removed");
     Ok(())
 }
 
-/// Kills all processes of the cgroup. Waits without a time limit for processes that are stuck in the kernel, because
-/// their resources cannot be reused until they exit.
+/// Kills all processes of the cgroup. Waits without a time limit for processes that are stuck in
+/// the kernel, because their resources cannot be reused until they exit.
 async fn kill_until_empty(
     cgroup: &ContainerCgroup,
     count_error: &impl Fn(),

@@ -15,7 +15,8 @@ use crate::sandbox::beneath::open_beneath;
 use crate::sandbox::dropped;
 use crate::{Process, blocking};
 
-/// The file in which a task of a pod can leave a message for its framework, and the size limit, as in Kubernetes.
+/// The file in which a task of a pod can leave a message for its framework, and the size limit, as
+/// in Kubernetes.
 const TERMINATION_LOG: &str = ".termination-log";
 const TERMINATION_LOG_BYTES_MAX: u64 = 4096;
 
@@ -61,7 +62,8 @@ impl ContainerTask {
         {
             self.report_limitation(limitation).await;
         }
-        // Free the mapped ports first, because the master offers them again as soon as it learns of the exit.
+        // Free the mapped ports first, because the master offers them again as soon as it learns of
+        // the exit.
         self.shared.networks.detach(&self.id).await;
         self.release_external_volumes().await;
         if let Some(data) = self.termination_message().await {
@@ -79,8 +81,8 @@ impl ContainerTask {
         self.supervise().await;
     }
 
-    /// Waits until the container's data has left this machine. Its framework may start the next writer as soon as it
-    /// learns of the container's end.
+    /// Waits until the container's data has left this machine. Its framework may start the next
+    /// writer as soon as it learns of the container's end.
     pub(super) async fn release_external_volumes(&mut self) {
         // An orphan has no framework to tell, and its end must not delay the agent's registration.
         let is_orphan = self.sandbox.as_os_str().is_empty();
@@ -135,8 +137,8 @@ impl ContainerTask {
             );
         }
         self.shared.sandboxes.mark_ended(&self.id).await;
-        // Remove the container's mailbox before emitting `Destroyed`, so that the receiver of the event can launch a
-        // container with the same id.
+        // Remove the container's mailbox before emitting `Destroyed`, so that the receiver of the
+        // event can launch a container with the same id.
         self.shared.mailboxes.remove(&self.id);
         self.shared.emit(ContainerEvent::Destroyed { container: self.id.clone() }).await;
     }
@@ -153,8 +155,8 @@ impl ContainerTask {
                     "could not kill the processes in a container's cgroup"
                 );
             }
-            // Killing the cgroup is not enough, because the container's first process may not have joined the cgroup
-            // yet. Kill that process directly too.
+            // Killing the cgroup is not enough, because the container's first process may not have
+            // joined the cgroup yet. Kill that process directly too.
             match self.state {
                 State::Running(process) => self.signal(process, SIGKILL),
                 // Only the container's init can find its processes, so wait until that has started.
@@ -180,7 +182,8 @@ impl ContainerTask {
         let (shared, id) = (Arc::clone(&self.shared), self.id.clone());
         let kill = move || shared.link.existing_client().map(|client| client.kill(id.as_str()));
         if let Ok(Some(Err(error))) = blocking::spawn(kill).await {
-            // The process may have exited meanwhile; in that case the launcher reports the exit next.
+            // The process may have exited meanwhile; in that case the launcher reports the exit
+            // next.
             tracing::debug!(
                 error = chain(&error).to_string(),
                 "the request to the launcher to kill a container failed"

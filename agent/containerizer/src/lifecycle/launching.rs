@@ -12,8 +12,9 @@ use super::{ContainerTask, Message, State, Update};
 use crate::Process;
 use crate::launch::{LaunchError, launch};
 
-/// Maximum number of characters in the error message of a failed launch. The agent logs the message, which may quote a
-/// name from the task or from an archive. Such a name can be megabytes long.
+/// Maximum number of characters in the error message of a failed launch. The agent logs the
+/// message, which may quote a name from the task or from an archive. Such a name can be megabytes
+/// long.
 const MESSAGE_CHARS_MAX: usize = 4096;
 
 impl ContainerTask {
@@ -42,15 +43,16 @@ impl ContainerTask {
             Err(error) => self.handle_launch_failure(error).await,
         }
         if cancellation.is_cancelled() {
-            // The launch was cancelled by a destroy request. Put that request back into the mailbox, so that it is
-            // handled after the launcher's events that have arrived meanwhile.
+            // The launch was cancelled by a destroy request. Put that request back into the
+            // mailbox, so that it is handled after the launcher's events that have arrived
+            // meanwhile.
             self.shared.mailboxes.send(self.id.as_str(), Message::Destroy);
         }
         self.supervise().await;
     }
 
-    /// Runs the steps of a launch, up to the request to the launcher. Returns the launcher's events for this container
-    /// that arrived meanwhile, so that the caller can handle them afterwards.
+    /// Runs the steps of a launch, up to the request to the launcher. Returns the launcher's events
+    /// for this container that arrived meanwhile, so that the caller can handle them afterwards.
     async fn run_pipeline(
         &mut self,
         spec: ContainerSpec,
@@ -77,16 +79,17 @@ impl ContainerTask {
         }
     }
 
-    /// Queues a signal until the command runs. As in the kernel, pending signals of the same number are merged.
+    /// Queues a signal until the command runs. As in the kernel, pending signals of the same number
+    /// are merged.
     pub(super) fn defer_signal(&mut self, signal: i32) {
         if !self.deferred_signals.contains(&signal) {
             self.deferred_signals.push(signal);
         }
     }
 
-    /// Queues a resource update until the container is ready for it. The update replaces a queued update with the same
-    /// sequence number (`resize_seq`). All other queued updates stay, because the agent expects an `Updated` event for
-    /// each number.
+    /// Queues a resource update until the container is ready for it. The update replaces a queued
+    /// update with the same sequence number (`resize_seq`). All other queued updates stay, because
+    /// the agent expects an `Updated` event for each number.
     pub(super) fn defer_update(&mut self, update: Update) {
         self.deferred_updates.retain(|earlier| earlier.resize_seq != update.resize_seq);
         self.deferred_updates.push(update);
@@ -117,11 +120,12 @@ impl ContainerTask {
         self.shared.pods.remove(&self.id);
     }
 
-    /// Finds out whether the command started, after the launcher or its zygote (the template process that containers
-    /// are forked from) died during the launch.
+    /// Finds out whether the command started, after the launcher or its zygote (the template
+    /// process that containers are forked from) died during the launch.
     ///
-    /// The launch counts as failed if the cgroup has no `mezzo-init` process and no exit status was recorded. A process
-    /// that was still starting is killed later, when the failed container is destroyed.
+    /// The launch counts as failed if the cgroup has no `mezzo-init` process and no exit status was
+    /// recorded. A process that was still starting is killed later, when the failed container is
+    /// destroyed.
     pub(super) async fn find_launch_outcome(&mut self) {
         if let Some(process) =
             self.container().and_then(|container| Process::find_init(&container.cgroup))
@@ -143,7 +147,8 @@ impl ContainerTask {
     }
 }
 
-/// Cuts out the middle of a long message. The start names the step that failed, and the end names the cause.
+/// Cuts out the middle of a long message. The start names the step that failed, and the end names
+/// the cause.
 fn shortened(message: String) -> String {
     let length = message.chars().count();
     if length <= MESSAGE_CHARS_MAX {

@@ -1,8 +1,9 @@
 //! Saves the last output of a container that is being killed, without blocking the agent.
 //!
-//! Opening, reading and closing a pipe all wait for the pipe's lock in the kernel, even with `O_NONBLOCK`. A task can
-//! hold that lock until it is killed, by calling splice(2) from a silent socket into the pipe. Each container therefore
-//! gets its own thread for these calls, instead of a thread of the runtime.
+//! Opening, reading and closing a pipe all wait for the pipe's lock in the kernel, even with
+//! `O_NONBLOCK`. A task can hold that lock until it is killed, by calling splice(2) from a silent
+//! socket into the pipe. Each container therefore gets its own thread for these calls, instead of a
+//! thread of the runtime.
 
 use std::io;
 use std::thread;
@@ -22,7 +23,8 @@ pub(super) struct OutputSaver {
 }
 
 impl OutputSaver {
-    /// Starts the thread, and waits at most [`OPEN_TIMEOUT`] until it has opened the pipes of `process`.
+    /// Starts the thread, and waits at most [`OPEN_TIMEOUT`] until it has opened the pipes of
+    /// `process`.
     pub(super) async fn start(process: Process) -> io::Result<Self> {
         let (opened_sender, opened_receiver) = oneshot::channel();
         let (exit_sender, exit_receiver) = oneshot::channel();
@@ -37,16 +39,17 @@ impl OutputSaver {
                 let _ = saved_sender.send(output.flush_to_logs());
             }
         })?;
-        // If the thread does not open the pipes in time, let the kill proceed anyway. The output that is left in the
-        // pipes may then be lost.
+        // If the thread does not open the pipes in time, let the kill proceed anyway. The output
+        // that is left in the pipes may then be lost.
         let _ = tokio::time::timeout(OPEN_TIMEOUT, opened_receiver).await;
         Ok(OutputSaver { exit_sender, saved_receiver })
     }
 
-    /// Writes the remaining output to the log files. Call it after the container's processes have exited.
+    /// Writes the remaining output to the log files. Call it after the container's processes have
+    /// exited.
     ///
-    /// Waits without a time limit until the saver's thread has finished. The thread thus never outlives its container,
-    /// so blocked threads cannot pile up.
+    /// Waits without a time limit until the saver's thread has finished. The thread thus never
+    /// outlives its container, so blocked threads cannot pile up.
     pub(super) async fn finish(self) -> io::Result<()> {
         // The thread has already ended if it found no pipes to open.
         let _ = self.exit_sender.send(());

@@ -1,4 +1,5 @@
-//! Resizes the container of a running task. Unlike the update of an executor, a resize never succeeds in part.
+//! Resizes the container of a running task. Unlike the update of an executor, a resize never
+//! succeeds in part.
 
 use std::sync::Arc;
 
@@ -31,7 +32,8 @@ pub(super) async fn resize(
 }
 
 async fn apply(shared: &Shared, container: &Container) -> Result<(), BoxError> {
-    // Plugins come first here: memory that the task takes while a plugin hangs could not be taken back.
+    // Plugins come first here: memory that the task takes while a plugin hangs could not be taken
+    // back.
     shared.config.plugins.update(container.id.as_str(), &container.demand.resources).await?;
     shared.isolators.shrink(container)?;
     mezzo_fault_points::hit!("agent.resize.shrunk");

@@ -18,7 +18,8 @@ use crate::shared::Shared;
 use crate::volumes::{self, LinkError, VolumeError};
 use crate::{Container, Process};
 
-/// Failure to change the resources of a container, apart from the failures of isolators and plugins.
+/// Failure to change the resources of a container, apart from the failures of isolators and
+/// plugins.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum UpdateError {
     #[error("the container's cgroup has not been created, or was already removed")]
@@ -46,13 +47,13 @@ impl Update {
         !self.resources.persistent_volumes().is_empty()
     }
 
-    /// Mounts new volumes and sets the new limits. Makes short blocking calls, and awaits the `update` step of each
-    /// isolator.
+    /// Mounts new volumes and sets the new limits. Makes short blocking calls, and awaits the
+    /// `update` step of each isolator.
     pub(super) async fn apply(self, shared: Arc<Shared>, id: ContainerId) -> Result<(), BoxError> {
         let container = shared.containers.get(&id).ok_or(UpdateError::NoCgroup)?;
         if container.has_image() {
-            // Refuse new volumes for a container with an image. The task controls all paths in its image, so mounting
-            // there after the launch is unsafe.
+            // Refuse new volumes for a container with an image. The task controls all paths in its
+            // image, so mounting there after the launch is unsafe.
             if !container.demand.resources.contains(&self.resources.persistent_volumes()) {
                 return Err(UpdateError::VolumesWithImage.into());
             }
@@ -81,8 +82,8 @@ impl Update {
     }
 }
 
-/// Links a new task's volumes into the sandbox on behalf of the sandbox's owner, the executor's user. Keeps existing
-/// links.
+/// Links a new task's volumes into the sandbox on behalf of the sandbox's owner, the executor's
+/// user. Keeps existing links.
 fn link_volumes(shared: &Shared, sandbox: &Path, resources: &Resources) -> Result<(), UpdateError> {
     let open_error = |errno| UpdateError::OpenSandbox(sandbox.to_owned(), errno);
     let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
@@ -93,8 +94,8 @@ fn link_volumes(shared: &Shared, sandbox: &Path, resources: &Resources) -> Resul
     Ok(volumes::link(&directory, &claimed, owner)?)
 }
 
-/// Mounts the persistent volumes of a new task into the running container of its executor. Without these mounts, the
-/// container sees only the volumes that it was launched with.
+/// Mounts the persistent volumes of a new task into the running container of its executor. Without
+/// these mounts, the container sees only the volumes that it was launched with.
 fn mount_volumes(
     shared: &Shared,
     process: Option<Process>,

@@ -1,7 +1,7 @@
 //! Opens files in the sandbox of a possibly hostile task, without escaping from the sandbox.
 //!
-//! The kernel confines path resolution to the sandbox. The file type is checked before opening, because opening a pipe
-//! can block and opening a device can have side effects.
+//! The kernel confines path resolution to the sandbox. The file type is checked before opening,
+//! because opening a pipe can block and opening a device can have side effects.
 
 use std::fs::File;
 use std::io;
@@ -18,8 +18,8 @@ use crate::host::path_lookup::{COMPONENTS_MAX, Links, open_path};
 
 /// Maximum number of entries in a listing, which is built in memory.
 pub(crate) const ENTRIES_MAX: usize = 20_000;
-/// Time after which a listing stops following symbolic links. A task can make each link take milliseconds, and the
-/// listings of other callers wait meanwhile.
+/// Time after which a listing stops following symbolic links. A task can make each link take
+/// milliseconds, and the listings of other callers wait meanwhile.
 const LINKS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Failure to open or list a path in a sandbox.
@@ -114,8 +114,9 @@ pub(crate) fn find_beneath(
         kind => return Err(SandboxPathError::NotRegularFile(kind_name(kind))),
     };
     if kind == SFlag::S_IFREG && metadata.nlink() > 1 {
-        // Refuse a hard-linked file that does not belong to the sandbox's owner, unless that owner is root. If the
-        // sysctl `fs.protected_hardlinks` is off, a task can link any user's file into its sandbox.
+        // Refuse a hard-linked file that does not belong to the sandbox's owner, unless that owner
+        // is root. If the sysctl `fs.protected_hardlinks` is off, a task can link any user's file
+        // into its sandbox.
         let owner = nix::sys::stat::fstat(&directory)?.st_uid;
         if owner != 0 && owner != metadata.uid() {
             return Err(SandboxPathError::ForeignHardLink);
@@ -132,8 +133,9 @@ pub(crate) fn find_beneath(
     })
 }
 
-/// Lists a directory below `directory`, sorted by name. As in Mesos, a symbolic link shows its target's metadata,
-/// unless the target is missing or outside the sandbox, or the listing has already taken a second.
+/// Lists a directory below `directory`, sorted by name. As in Mesos, a symbolic link shows its
+/// target's metadata, unless the target is missing or outside the sandbox, or the listing has
+/// already taken a second.
 pub fn list_beneath(directory: impl AsFd, path: &str) -> Result<Vec<Entry>, SandboxPathError> {
     list(directory, path, Instant::now() + LINKS_TIMEOUT)
 }

@@ -1,5 +1,5 @@
-//! Notifies readers that follow a file, like `tail -f`, of writes. All readers share one inotify instance, because the
-//! number of instances per user is limited.
+//! Notifies readers that follow a file, like `tail -f`, of writes. All readers share one inotify
+//! instance, because the number of instances per user is limited.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -18,7 +18,8 @@ use tokio::task::AbortHandle;
 /// An inotify instance that the runtime waits on.
 pub(crate) struct AsyncInotify {
     inotify: Inotify,
-    /// A duplicate of the inotify descriptor, registered with tokio to wait until events can be read.
+    /// A duplicate of the inotify descriptor, registered with tokio to wait until events can be
+    /// read.
     ready: AsyncFd<OwnedFd>,
 }
 
@@ -36,8 +37,8 @@ impl AsyncInotify {
     }
 
     pub(crate) fn add(&self, file: &File, flags: AddWatchFlags) -> io::Result<WatchDescriptor> {
-        // inotify needs a path. Use the `/proc` path of the open descriptor, because the task may have put another file
-        // at the original path.
+        // inotify needs a path. Use the `/proc` path of the open descriptor, because the task may
+        // have put another file at the original path.
         let path = format!("/proc/self/fd/{}", file.as_raw_fd());
         Ok(self.inotify.add_watch(path.as_str(), flags)?)
     }
@@ -49,11 +50,13 @@ impl AsyncInotify {
 
     /// Waits for events and returns them.
     pub(crate) async fn next(&self) -> io::Result<Vec<InotifyEvent>> {
-        // A task that never stops writing keeps the descriptor ready, and must not occupy this thread.
+        // A task that never stops writing keeps the descriptor ready, and must not occupy this
+        // thread.
         tokio::task::yield_now().await;
         let mut ready = self.ready.readable().await?;
         let events = self.read_pending()?;
-        // One read takes only 4 KiB of events, and the remaining events would not make the descriptor ready again.
+        // One read takes only 4 KiB of events, and the remaining events would not make the
+        // descriptor ready again.
         if events.is_empty() {
             ready.clear_ready();
         }
@@ -70,7 +73,8 @@ impl AsyncInotify {
     }
 }
 
-/// The files that are watched for new data, for clients that follow them like `tail -f`. Cheap to clone.
+/// The files that are watched for new data, for clients that follow them like `tail -f`. Cheap to
+/// clone.
 #[derive(Clone)]
 pub struct Changes(Arc<Shared>);
 
@@ -160,8 +164,8 @@ impl FileSubscription {
             None => false,
         };
         if !notified {
-            // The channel is closed, so no notification can arrive: wait forever. This should not happen, because the
-            // sender outlives this subscription.
+            // The channel is closed, so no notification can arrive: wait forever. This should not
+            // happen, because the sender outlives this subscription.
             std::future::pending::<()>().await;
         }
     }

@@ -1,11 +1,11 @@
 //! Garbage collection: removes the sandboxes of ended runs, based on age and disk headroom.
 //!
-//! [`Collection`] and [`Retention`] define the policy; this module supplies the clock and the file operations. The
-//! agent stores a run's end time as the sandbox's modification time, so the time is still known after a restart, even
-//! under another agent id.
+//! [`Collection`] and [`Retention`] define the policy; this module supplies the clock and the file
+//! operations. The agent stores a run's end time as the sandbox's modification time, so the time is
+//! still known after a restart, even under another agent id.
 //!
-//! A sandbox is moved atomically to `removing/` and deleted there. So a partly deleted sandbox is never visible, and
-//! the restarted agent finishes a removal that a crash interrupted.
+//! A sandbox is moved atomically to `removing/` and deleted there. So a partly deleted sandbox is
+//! never visible, and the restarted agent finishes a removal that a crash interrupted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -29,13 +29,13 @@ use super::removal::{RemovalError, remove_tree};
 use super::retention::{Collection, Retention};
 use super::{SandboxId, sandbox_path};
 
-/// Maximum number of concurrent sandbox removals. It is above 1 so that one huge sandbox does not delay all other
-/// removals, and small to leave disk bandwidth to tasks.
+/// Maximum number of concurrent sandbox removals. It is above 1 so that one huge sandbox does not
+/// delay all other removals, and small to leave disk bandwidth to tasks.
 const REMOVALS_AT_ONCE: usize = 2;
 /// Subdirectory of the work directory that holds the sandboxes. It may be a separate file system.
 pub(crate) const SANDBOXES: &str = "slaves";
-/// Subdirectory of the work directory to which sandboxes are moved for deletion. A rename cannot cross file
-/// systems. So if the sandboxes are on a separate file system, they are moved to
+/// Subdirectory of the work directory to which sandboxes are moved for deletion. A rename cannot
+/// cross file systems. So if the sandboxes are on a separate file system, they are moved to
 /// [`REMOVING_ON_SEPARATE_DISK`] on that file system instead.
 pub(crate) const REMOVING: &str = "removing";
 const REMOVING_ON_SEPARATE_DISK: &str = ".removing";
@@ -51,8 +51,8 @@ pub struct Removals {
 #[derive(Debug)]
 pub(super) struct Collector {
     work_dir: PathBuf,
-    /// Directory for sandboxes that are being deleted. It is on the same file system as the sandboxes, so that moving
-    /// them is atomic.
+    /// Directory for sandboxes that are being deleted. It is on the same file system as the
+    /// sandboxes, so that moving them is atomic.
     removing_dir: PathBuf,
     clock: Clock,
     retention: Retention,
@@ -60,12 +60,12 @@ pub(super) struct Collector {
     reserve: OnceLock<Reserve>,
     interval: Duration,
     state: Mutex<State>,
-    /// Keeps the removal of empty parent directories (write lock) from racing with the creation of a new sandbox in
-    /// those directories (read lock).
+    /// Keeps the removal of empty parent directories (write lock) from racing with the creation of
+    /// a new sandbox in those directories (read lock).
     pub(super) layout_lock: RwLock<()>,
-    /// Allows one move of a sandbox at a time. While a task delays a move, the kernel keeps the sandbox's parent
-    /// directory locked. A second move could then block on that directory while it holds `layout_lock`, which all
-    /// launches need.
+    /// Allows one move of a sandbox at a time. While a task delays a move, the kernel keeps the
+    /// sandbox's parent directory locked. A second move could then block on that directory while it
+    /// holds `layout_lock`, which all launches need.
     move_lock: Mutex<()>,
     changed: Notify,
     removal_permits: Arc<Semaphore>,
@@ -81,11 +81,11 @@ struct State {
     /// Containers that have not ended, with their sandboxes if those are known.
     live: BTreeMap<ContainerId, Option<SandboxId>>,
     ended: Collection<SandboxId>,
-    /// Sandboxes that could not be moved to `removing/` for deletion. They are retried after the next check of disk
-    /// usage, because an immediate retry rarely helps.
+    /// Sandboxes that could not be moved to `removing/` for deletion. They are retried after the
+    /// next check of disk usage, because an immediate retry rarely helps.
     unmoved: Vec<SandboxId>,
-    /// Names of the sandboxes in `removing/` that could not be fully deleted. The deletion is retried at each check of
-    /// disk usage.
+    /// Names of the sandboxes in `removing/` that could not be fully deleted. The deletion is
+    /// retried at each check of disk usage.
     stuck: BTreeSet<String>,
     next_number: u64,
 }
@@ -93,8 +93,9 @@ struct State {
 impl Collector {
     pub(super) fn new(work_dir: &Path, retention: Retention, interval: Duration) -> Arc<Collector> {
         let removing_dir = removing_dir(work_dir);
-        // Create the directory for removals now, because that could fail later on a full disk and block all removals.
-        // If it fails here, the first removal tries again and reports the error.
+        // Create the directory for removals now, because that could fail later on a full disk and
+        // block all removals. If it fails here, the first removal tries again and reports the
+        // error.
         let _ = create_private_dir(&removing_dir);
         Arc::new(Collector {
             work_dir: work_dir.to_owned(),
@@ -115,19 +116,19 @@ impl Collector {
         })
     }
 
-    /// Protects a sandbox from garbage collection. Called for a container that is about to run, or that was still
-    /// running when the agent restarted.
+    /// Protects a sandbox from garbage collection. Called for a container that is about to run, or
+    /// that was still running when the agent restarted.
     pub(super) fn mark_live(&self, container: &ContainerId, sandbox: Option<SandboxId>) {
         self.state.lock().live.insert(container.clone(), sandbox);
     }
 
-    /// Starts the retention period of an ended container's sandbox. Blocks for as long as the sandbox is locked in the
-    /// kernel. A task that still runs can keep it locked, if the container passed the sandbox's descriptor to that
-    /// task.
+    /// Starts the retention period of an ended container's sandbox. Blocks for as long as the
+    /// sandbox is locked in the kernel. A task that still runs can keep it locked, if the container
+    /// passed the sandbox's descriptor to that task.
     pub(super) fn mark_ended(&self, container: &ContainerId) {
         let sandbox = self.state.lock().live.remove(container);
-        // A recovered container may have no known sandbox path yet. In that case `scan` finds the sandbox on disk and
-        // schedules its removal.
+        // A recovered container may have no known sandbox path yet. In that case `scan` finds the
+        // sandbox on disk and schedules its removal.
         if let Some(Some(sandbox)) = sandbox {
             self.start_retention(sandbox);
         }
@@ -148,11 +149,11 @@ impl Collector {
         self.changed.notify_one();
     }
 
-    /// Searches the disk for sandboxes of the agent's previous runs, under any agent id, and schedules their removal.
-    /// Blocks.
+    /// Searches the disk for sandboxes of the agent's previous runs, under any agent id, and
+    /// schedules their removal. Blocks.
     ///
-    /// `recorded` lists the containers that were running when the machine went down. Their end time is unknown, so
-    /// their retention period starts now.
+    /// `recorded` lists the containers that were running when the machine went down. Their end time
+    /// is unknown, so their retention period starts now.
     pub(super) fn scan(&self, recorded: &BTreeSet<ContainerId>) {
         let mut found = 0;
         for (sandbox, modified_unix_ns) in sandboxes(&self.work_dir) {
@@ -209,8 +210,9 @@ impl Collector {
         }
     }
 
-    /// Returns the maximum sandbox age for the current disk usage. Returns zero if the disk is too full for new tasks,
-    /// which on a small disk happens before the formula of [`Retention`] reaches zero.
+    /// Returns the maximum sandbox age for the current disk usage. Returns zero if the disk is too
+    /// full for new tasks, which on a small disk happens before the formula of [`Retention`]
+    /// reaches zero.
     pub(super) fn allowed_age(&self) -> Duration {
         let disk = disk_of_sandboxes(&self.work_dir);
         match is_low_on_space(&disk) || self.lacks_reserve() {
@@ -240,8 +242,8 @@ impl Collector {
                 let has_retries = !state.unmoved.is_empty() || !state.stuck.is_empty();
                 let has_work = due.is_some() || has_retries;
                 let next_disk_check = has_work.then(|| last_disk_check.plus(self.interval));
-                // Set no timer for the next expiry while the maximum number of removals is running. Each removal wakes
-                // this loop when it finishes.
+                // Set no timer for the next expiry while the maximum number of removals is running.
+                // Each removal wakes this loop when it finishes.
                 let due = due.filter(|_| self.removal_permits.available_permits() > 0);
                 next_disk_check.into_iter().chain(due).min()
             };
@@ -266,7 +268,8 @@ impl Collector {
                 let Some(sandbox) = state.ended.take_older(self.clock.now(), allowed_age) else {
                     return;
                 };
-                // The timestamp keeps this name distinct from names that a previous run of the agent left behind.
+                // The timestamp keeps this name distinct from names that a previous run of the
+                // agent left behind.
                 let name = format!("{}.{}", self.clock.now().unix_ns, state.next_number);
                 state.next_number += 1;
                 (sandbox, name)
@@ -295,8 +298,8 @@ impl Collector {
         }
     }
 
-    /// Schedules another removal of the sandboxes that could not be moved to `removing/`. Their retention period starts
-    /// again.
+    /// Schedules another removal of the sandboxes that could not be moved to `removing/`. Their
+    /// retention period starts again.
     fn retry_unmoved(&self) {
         let now = self.clock.now();
         let mut state = self.state.lock();
@@ -337,7 +340,8 @@ impl Collector {
         }
     }
 
-    /// Moves a sandbox to `removing/` and deletes its empty parents. Returns whether the sandbox existed.
+    /// Moves a sandbox to `removing/` and deletes its empty parents. Returns whether the sandbox
+    /// existed.
     fn move_to_trash(&self, sandbox: &SandboxId, name: &str) -> io::Result<bool> {
         let path = sandbox_path(&self.work_dir, sandbox).map_err(io::Error::other)?;
         create_private_dir(&self.removing_dir)?;
@@ -345,7 +349,8 @@ impl Collector {
         let _moving = self.move_lock.lock();
         let moved = match fs::rename(&path, &to) {
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-                // The agent is root, so only the immutable or append-only flag (`chattr`) can cause this error.
+                // The agent is root, so only the immutable or append-only flag (`chattr`) can cause
+                // this error.
                 let directory = open_directory(&path)?;
                 clear_protection(&directory)?;
                 fs::rename(&path, &to)
@@ -358,8 +363,8 @@ impl Collector {
             Err(error) => return Err(error),
         }
         let Some(runs) = path.parent() else { return Ok(true) };
-        // Take this lock only after the rename, because all launches need the lock and any task can delay the rename
-        // for hours.
+        // Take this lock only after the rename, because all launches need the lock and any task can
+        // delay the rename for hours.
         let _guard = self.layout_lock.write();
         let latest = runs.join("latest");
         if fs::read_link(&latest)
@@ -381,7 +386,8 @@ fn create_private_dir(directory: &Path) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)
 }
 
-/// Returns a path on the file system that holds the sandboxes, even if their directory does not exist yet.
+/// Returns a path on the file system that holds the sandboxes, even if their directory does not
+/// exist yet.
 fn disk_of_sandboxes(work_dir: &Path) -> PathBuf {
     let sandboxes = work_dir.join(SANDBOXES);
     if sandboxes.is_dir() { sandboxes } else { work_dir.to_owned() }
@@ -396,7 +402,8 @@ fn removing_dir(work_dir: &Path) -> PathBuf {
     }
 }
 
-/// Returns the used fraction (0 to 1) of blocks or inodes, taking the higher value. NaN if it cannot be measured.
+/// Returns the used fraction (0 to 1) of blocks or inodes, taking the higher value. NaN if it
+/// cannot be measured.
 fn disk_usage(path: &Path) -> f64 {
     let Ok(stats) = statvfs(path) else { return f64::NAN };
     let used = |total: u64, free: u64| {
@@ -533,8 +540,8 @@ mod tests {
             fixture.collector.mark_live(&ids.container, Some(ids.clone()));
             fixture.create(ids);
         }
-        // The scan for old sandboxes may run after new containers have started. It must not schedule their sandboxes
-        // for removal.
+        // The scan for old sandboxes may run after new containers have started. It must not
+        // schedule their sandboxes for removal.
         fixture.collector.scan(&BTreeSet::new());
         assert_eq!(fixture.collector.removals().pending, 0);
         fixture.collector.mark_ended(&ended.container);
@@ -590,8 +597,8 @@ mod tests {
         }
     }
 
-    /// At 88 % usage of a small disk the agent rejects new tasks, while the retention formula alone would keep old
-    /// sandboxes for hours.
+    /// At 88 % usage of a small disk the agent rejects new tasks, while the retention formula alone
+    /// would keep old sandboxes for hours.
     #[tokio::test]
     async fn removes_sandboxes_when_the_disk_is_too_full_for_new_tasks() {
         let work = tempfile::tempdir().expect("tempdir");
@@ -629,13 +636,13 @@ mod tests {
         // The run `new` ends before the restart, and the agent records the end time.
         fixture.collector.mark_live(&new.container, Some(new.clone()));
         fixture.collector.mark_ended(&new.container);
-        // The allowed age of a sandbox is the retention delay times a factor that depends on disk usage. Measure that
-        // factor, and choose the delay so that the allowed age is half an hour.
+        // The allowed age of a sandbox is the retention delay times a factor that depends on disk
+        // usage. Measure that factor, and choose the delay so that the allowed age is half an hour.
         let factor = fixture.collector.allowed_age().as_secs_f64() / NEVER.delay.as_secs_f64();
         let half_an_hour = Duration::from_secs_f64(1800.0 / factor);
         fixture.restart(Retention { delay: half_an_hour, headroom: 0.0 });
-        // Tell the scan that the container `crashed` was running when the machine went down. The retention period of
-        // its sandbox then starts now.
+        // Tell the scan that the container `crashed` was running when the machine went down. The
+        // retention period of its sandbox then starts now.
         fixture.collector.scan(&BTreeSet::from([crashed.container.clone()]));
         assert_eq!(fixture.collector.removals().pending, 3);
         fixture.collect_until("the old one", |f| f.collector.removals().succeeded == 1).await;

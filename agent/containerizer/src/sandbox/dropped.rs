@@ -1,7 +1,9 @@
-//! Counts the output that `mezzo-init` could not write to a log file, usually because the disk was full.
+//! Counts the output that `mezzo-init` could not write to a log file, usually because the disk was
+//! full.
 //!
-//! Init counts in the container's exit file, which needs no further space. That file is deleted with the container, so
-//! the agent first copies each count to an extended attribute of the log file.
+//! Init counts in the container's exit file, which needs no further space. That file is deleted
+//! with the container, so the agent first copies each count to an extended attribute of the log
+//! file.
 
 use std::fs::File;
 use std::io;
@@ -36,7 +38,8 @@ impl DroppedOutput {
 
     /// Returns the number of bytes that the file `log` lacks so far. Blocks.
     pub fn bytes(&self, log: &File) -> io::Result<u64> {
-        // Keeping the exit file open would double the descriptors of a reader, for which the API's limit counts one.
+        // Keeping the exit file open would double the descriptors of a reader, for which the API's
+        // limit counts one.
         if let Some(counts) = counts(&self.exit_file)? {
             return Ok(counts[self.stream]);
         }

@@ -1,22 +1,25 @@
 //! One output file of a run and its rotated files.
 //!
-//! `mezzo-init` only appends to the file, so existing bytes never change. Rotation copies the oldest bytes to a
-//! rotated file, called a *piece* (`stdout.1` is the newest). It then removes them from the head of the file with a
-//! call that is atomic with respect to writers. No byte is lost or duplicated, and the task keeps running.
+//! `mezzo-init` only appends to the file, so existing bytes never change. Rotation copies the
+//! oldest bytes to a rotated file, called a *piece* (`stdout.1` is the newest). It then removes
+//! them from the head of the file with a call that is atomic with respect to writers. No byte is
+//! lost or duplicated, and the task keeps running.
 //!
-//! The *head* is the start of the output file. On ext4 and XFS, rotation cuts it out (collapses the range), so the file
-//! gets shorter. On btrfs and tmpfs, rotation can only punch a hole there: the disk space is freed, but the file keeps
-//! its length.
+//! The *head* is the start of the output file. On ext4 and XFS, rotation cuts it out (collapses the
+//! range), so the file gets shorter. On btrfs and tmpfs, rotation can only punch a hole there: the
+//! disk space is freed, but the file keeps its length.
 //!
-//! Holes in the output file stay holes in the piece. Otherwise a task could fill the disk by making its output a sparse
-//! file of terabytes.
+//! Holes in the output file stay holes in the piece. Otherwise a task could fill the disk by making
+//! its output a sparse file of terabytes.
 //!
-//! A *position* counts bytes from the task's first write, regardless of rotation. Each piece has an extended attribute,
-//! writable only by root, with its start position and the number of bytes collapsed before it.
+//! A *position* counts bytes from the task's first write, regardless of rotation. Each piece has an
+//! extended attribute, writable only by root, with its start position and the number of bytes
+//! collapsed before it.
 //!
 //! # Crashes
-//! A rotation has four steps: copy the head to a temporary file (the *draft*) and sync it, punch a hole in the head,
-//! rename the draft to `.1`, and collapse the hole. The files themselves show how far an interrupted rotation got:
+//! A rotation has four steps: copy the head to a temporary file (the *draft*) and sync it, punch a
+//! hole in the head, rename the draft to `.1`, and collapse the hole. The files themselves show how
+//! far an interrupted rotation got:
 //!
 //! | draft | head | recovery |
 //! |---|---|---|
@@ -51,10 +54,11 @@ use locks::LogLock;
 
 pub use locks::LogLocks;
 
-/// Maximum number of rotated files per output file. The agent ignores files with a higher suffix, such as `stdout.101`.
+/// Maximum number of rotated files per output file. The agent ignores files with a higher suffix,
+/// such as `stdout.101`.
 pub const PIECES_MAX: u32 = 100;
-/// Extended attribute of a rotated file. It stores where the file's data starts in the task's whole output. Only root
-/// can change the attribute, so tasks cannot forge it.
+/// Extended attribute of a rotated file. It stores where the file's data starts in the task's whole
+/// output. Only root can change the attribute, so tasks cannot forge it.
 const ATTRIBUTE: &str = "log";
 
 /// Rotation limits for an output file.
@@ -67,7 +71,8 @@ pub struct LogLimits {
 }
 
 impl LogLimits {
-    /// Extended attribute of an output file that has limits of its own. It outlives a restart of the agent.
+    /// Extended attribute of an output file that has limits of its own. It outlives a restart of
+    /// the agent.
     const ATTRIBUTE: &str = "log_limits";
 
     /// Gives an output file these limits instead of the agent's.
@@ -90,8 +95,8 @@ impl LogLimits {
     }
 }
 
-/// The method by which rotation removes bytes from the start of a file: collapsing the range if the file system
-/// supports that, or else punching a hole; see fallocate(2).
+/// The method by which rotation removes bytes from the start of a file: collapsing the range if the
+/// file system supports that, or else punching a hole; see fallocate(2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Method {
     pub(crate) collapse: bool,
@@ -100,11 +105,11 @@ pub struct Method {
 }
 
 impl Method {
-    /// Probes the file system of `directory`. Returns `None` if it can neither collapse ranges nor punch holes, or
-    /// lacks extended attributes.
+    /// Probes the file system of `directory`. Returns `None` if it can neither collapse ranges nor
+    /// punch holes, or lacks extended attributes.
     ///
-    /// A full disk cannot be probed, but must not keep the agent from starting. The result is then hole punching, which
-    /// every supported file system has.
+    /// A full disk cannot be probed, but must not keep the agent from starting. The result is then
+    /// hole punching, which every supported file system has.
     pub fn probe(directory: impl AsFd) -> io::Result<Option<Method>> {
         match Self::probe_with_file(&directory) {
             Err(error) if is_out_of_space(&error) => {
@@ -127,8 +132,8 @@ impl Method {
             return if is_out_of_space(&error) { Err(error) } else { Ok(None) };
         }
         let block = block_size(&file)?;
-        // Find the alignment that collapsing a range needs, by trying 1, 2, 4, … 256 blocks. Some file systems allocate
-        // and collapse only whole clusters of blocks.
+        // Find the alignment that collapsing a range needs, by trying 1, 2, 4, … 256 blocks. Some
+        // file systems allocate and collapse only whole clusters of blocks.
         for align in (0..9).map(|shift| block << shift) {
             file.set_len(0)?;
             file.write_all_at(&vec![b'x'; usize::try_from(align).unwrap_or(0)], 0)?;
@@ -151,8 +156,8 @@ fn is_out_of_space(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-/// The part of a task's output that can still be read. Each field is a position: a number of bytes from the task's
-/// first write, regardless of rotation.
+/// The part of a task's output that can still be read. Each field is a position: a number of bytes
+/// from the task's first write, regardless of rotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
     /// Position of the oldest byte that rotation has not deleted.
@@ -179,8 +184,8 @@ struct RotatedFile {
     /// Position of this file's first byte in the task's whole output.
     start: u64,
     length: u64,
-    /// Number of bytes that earlier rotations had cut from the start of the output file (`FALLOC_FL_COLLAPSE_RANGE`)
-    /// when this rotated file was created.
+    /// Number of bytes that earlier rotations had cut from the start of the output file
+    /// (`FALLOC_FL_COLLAPSE_RANGE`) when this rotated file was created.
     collapsed: u64,
 }
 
@@ -198,12 +203,14 @@ impl RotatedFile {
 /// The location of one byte of output.
 #[derive(Debug)]
 struct ByteLocation {
-    /// The rotated file that contains the byte, or `None` if the byte is still in the current output file.
+    /// The rotated file that contains the byte, or `None` if the byte is still in the current
+    /// output file.
     piece: Option<RotatedFile>,
     position: u64,
     /// Offset of the byte within the file that contains it.
     offset: u64,
-    /// Number of bytes from this byte to the end of its rotated file; `u64::MAX` in the current output file.
+    /// Number of bytes from this byte to the end of its rotated file; `u64::MAX` in the current
+    /// output file.
     bytes_left: u64,
 }
 
@@ -229,16 +236,16 @@ impl Head {
 }
 
 impl Log {
-    /// Opens the output file `name` in the sandbox `directory` for rotation. Verifies that the agent created the file:
-    /// by `inode` if known, otherwise by owner and link count.
+    /// Opens the output file `name` in the sandbox `directory` for rotation. Verifies that the
+    /// agent created the file: by `inode` if known, otherwise by owner and link count.
     pub fn open(
         directory: OwnedFd,
         name: &str,
         inode: Option<u64>,
         locks: LogLocks,
     ) -> io::Result<Log> {
-        // Check the file before opening it. Opening a named pipe waits for the pipe's lock even with `O_NONBLOCK`, and a
-        // task can hold that lock forever.
+        // Check the file before opening it. Opening a named pipe waits for the pipe's lock even
+        // with `O_NONBLOCK`, and a task can hold that lock forever.
         let flags = OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
         let path_file = File::from(openat(&directory, name, flags, Mode::empty())?);
         let metadata = path_file.metadata()?;
@@ -275,8 +282,8 @@ impl Log {
     /// Finishes or undoes a rotation that a crash interrupted.
     pub fn recover(&self, method: Method) -> io::Result<()> {
         let _guard = self.lock().write();
-        // The rotated files need repair only if a crash left the draft behind. The draft is the temporary file that a
-        // rotation renames to `.1`.
+        // The rotated files need repair only if a crash left the draft behind. The draft is the
+        // temporary file that a rotation renames to `.1`.
         if self.exists(&self.draft_name())? {
             if let Some(draft) = self.open_piece(&self.draft_name())?
                 && first_data(&self.file, draft.offset())?
@@ -286,8 +293,8 @@ impl Log {
                 self.rename(&self.draft_name(), &self.piece_name(1))?;
             }
             self.close_gaps()?;
-            // Remove the temporary file (the draft) last. It marks an unfinished rotation, so the repair is repeated if
-            // the agent crashes before this point.
+            // Remove the temporary file (the draft) last. It marks an unfinished rotation, so the
+            // repair is repeated if the agent crashes before this point.
             self.remove(&self.draft_name())?;
         }
         if method.collapse
@@ -302,12 +309,13 @@ impl Log {
         Ok(())
     }
 
-    /// Returns whether the file exceeds its size limit. Reports no I/O errors: if the file is long enough but its
-    /// unrotated part cannot be measured, returns `true`, so that the rotation runs and reports the error.
+    /// Returns whether the file exceeds its size limit. Reports no I/O errors: if the file is long
+    /// enough but its unrotated part cannot be measured, returns `true`, so that the rotation runs
+    /// and reports the error.
     pub fn exceeds_limit(&self, limits: LogLimits) -> bool {
         let limits = limits.lowered_for(&self.file);
-        // Check the file's length first, because that is cheap. The data that has not been rotated yet cannot be longer
-        // than the file.
+        // Check the file's length first, because that is cheap. The data that has not been rotated
+        // yet cannot be longer than the file.
         let length = self.file.metadata().map_or(0, |metadata| metadata.len());
         length > limits.max_bytes
             && self
@@ -315,14 +323,16 @@ impl Log {
                 .map_or(true, |head| length.saturating_sub(head.offset) > limits.max_bytes)
     }
 
-    /// Rotates until the file is within its size limit, and returns the number of rotations. Blocks while copying.
+    /// Rotates until the file is within its size limit, and returns the number of rotations. Blocks
+    /// while copying.
     ///
-    /// Fails with `UnexpectedEof` if the task removed data while it was being copied. The copy is then discarded.
+    /// Fails with `UnexpectedEof` if the task removed data while it was being copied. The copy is
+    /// then discarded.
     pub(crate) fn rotate(&self, limits: LogLimits, method: Method) -> io::Result<u32> {
         let limits = limits.lowered_for(&self.file);
         let mut rotations = 0;
-        // Limit the number of rotations, so that a task that writes faster than the agent copies cannot starve other
-        // files.
+        // Limit the number of rotations, so that a task that writes faster than the agent copies
+        // cannot starve other files.
         while rotations < limits.pieces && self.rotate_once(limits, method)? {
             rotations += 1;
         }
@@ -332,7 +342,8 @@ impl Log {
     fn rotate_once(&self, limits: LogLimits, method: Method) -> io::Result<bool> {
         let _turn = self.lock.rewriting.lock();
         let metadata = self.file.metadata()?;
-        // Do not rotate a file that the task has deleted, so that its content does not reappear in rotated files.
+        // Do not rotate a file that the task has deleted, so that its content does not reappear in
+        // rotated files.
         if metadata.nlink() == 0 {
             return Ok(false);
         }
@@ -342,17 +353,19 @@ impl Log {
             return Ok(false);
         }
         let limit = head.offset.saturating_add(limits.max_bytes.max(method.align));
-        // Find the end of the range to rotate. It normally ends at the size limit. If that offset is inside a hole of a
-        // sparse file, include the whole hole, because a hole takes no disk space.
+        // Find the end of the range to rotate. It normally ends at the size limit. If that offset
+        // is inside a hole of a sparse file, include the whole hole, because a hole takes no disk
+        // space.
         let range_end = first_data(&self.file, limit)?.max(limit);
-        // Leave at least one byte in the output file. Otherwise the hole that rotation punches at the start of the file
-        // could not be distinguished from the end of the file.
+        // Leave at least one byte in the output file. Otherwise the hole that rotation punches at
+        // the start of the file could not be distinguished from the end of the file.
         let max_length = range_end.saturating_sub(head.offset).min(unrotated_bytes - 1);
         let length = max_length - max_length % method.align;
         if length == 0 {
             return Ok(false);
         }
-        // Delete old rotated files first, to make room on a full disk. Readers need `.1` for their positions.
+        // Delete old rotated files first, to make room on a full disk. Readers need `.1` for their
+        // positions.
         for number in limits.pieces.max(2)..=PIECES_MAX {
             self.remove(&self.piece_name(number))?;
         }
@@ -362,7 +375,8 @@ impl Log {
         let _guard = self.lock().write();
         let draft = self.draft_name();
         let end = head.offset.saturating_add(length);
-        // The task may have truncated the file meanwhile, or moved its data behind `end` by inserting a hole.
+        // The task may have truncated the file meanwhile, or moved its data behind `end` by
+        // inserting a hole.
         if self.file.metadata()?.len() <= end
             || total_length(&data_ranges(&self.file, head.offset..end)?) < copied
         {
@@ -381,8 +395,9 @@ impl Log {
         Ok(true)
     }
 
-    /// Copies the oldest `length` unrotated bytes to a temporary file (the draft), and syncs that file. The rotation
-    /// later renames the draft to `.1`. Returns the number of copied bytes, without holes.
+    /// Copies the oldest `length` unrotated bytes to a temporary file (the draft), and syncs that
+    /// file. The rotation later renames the draft to `.1`. Returns the number of copied bytes,
+    /// without holes.
     fn write_draft(
         &self,
         head: Head,
@@ -406,13 +421,15 @@ impl Log {
     ) -> io::Result<u64> {
         fchown(draft, Some(original.uid()), Some(original.gid()))?;
         let end = head.offset.saturating_add(length);
-        // Find all data before reading any. In space that a task has only preallocated, ext4 and XFS report cached
-        // pages as data. The read-ahead of this copy would otherwise keep turning the next part of such a hole into data.
+        // Find all data before reading any. In space that a task has only preallocated, ext4 and
+        // XFS report cached pages as data. The read-ahead of this copy would otherwise keep turning
+        // the next part of such a hole into data.
         let ranges = data_ranges(&self.file, head.offset..end)?;
         for &Range { start: from, end: to } in &ranges {
             (&self.file).seek(SeekFrom::Start(from))?;
             draft.seek(SeekFrom::Start(from.saturating_sub(head.offset)))?;
-            // `io::copy` copies inside the kernel, and shares blocks if the file system supports that.
+            // `io::copy` copies inside the kernel, and shares blocks if the file system supports
+            // that.
             let copied = io::copy(&mut (&self.file).take(to - from), &mut draft)?;
             if copied < to - from {
                 return Err(data_removed_error());
@@ -428,8 +445,8 @@ impl Log {
         Ok(total_length(&ranges))
     }
 
-    /// Frees the suffix `.1` for a new rotated file, by renaming `.1` to `.2`, `.2` to `.3` and so on, up to the first
-    /// unused suffix.
+    /// Frees the suffix `.1` for a new rotated file, by renaming `.1` to `.2`, `.2` to `.3` and so
+    /// on, up to the first unused suffix.
     fn shift_pieces(&self) -> io::Result<()> {
         let mut free_suffix = 1;
         while free_suffix < PIECES_MAX && self.exists(&self.piece_name(free_suffix))? {
@@ -469,8 +486,8 @@ impl Log {
         }
     }
 
-    /// Removes the file `name`. If the task has created a directory with that name, renames the directory instead,
-    /// because it may be huge.
+    /// Removes the file `name`. If the task has created a directory with that name, renames the
+    /// directory instead, because it may be huge.
     fn remove(&self, name: &str) -> io::Result<()> {
         match unlinkat(&self.directory, name, UnlinkatFlags::NoRemoveDir) {
             Ok(()) | Err(Errno::ENOENT) => Ok(()),
@@ -496,9 +513,9 @@ impl Log {
         })
     }
 
-    /// Reads up to `max` bytes at `position`, which counts bytes from the task's first write. If rotation has deleted
-    /// that byte, reads from the oldest remaining byte. Returns the position that was used and the data, which is empty
-    /// at the end of the output.
+    /// Reads up to `max` bytes at `position`, which counts bytes from the task's first write. If
+    /// rotation has deleted that byte, reads from the oldest remaining byte. Returns the position
+    /// that was used and the data, which is empty at the end of the output.
     pub fn read(&self, position: u64, max: usize) -> io::Result<(u64, Bytes)> {
         let _guard = self.lock().read();
         let head = self.head()?;
@@ -508,8 +525,8 @@ impl Log {
         let length = location.file(self).read_at(&mut buffer, location.offset)?;
         buffer.truncate(length);
         if length == 0 && location.piece.is_none() {
-            // Limit the returned position to the end of the output. A reader can be beyond the end if the task has
-            // truncated its file.
+            // Limit the returned position to the end of the output. A reader can be beyond the end
+            // if the task has truncated its file.
             let unrotated_bytes = self.file.metadata()?.len().saturating_sub(head.offset);
             let end = head.position.saturating_add(unrotated_bytes);
             return Ok((location.position.min(end), Bytes::new()));
@@ -517,8 +534,9 @@ impl Log {
         Ok((location.position, Bytes::from(buffer)))
     }
 
-    /// Returns the position of the first written byte at or after `position` in the task's output. Skips the holes of a
-    /// sparse file, because a task can make its file terabytes long without writing anything.
+    /// Returns the position of the first written byte at or after `position` in the task's output.
+    /// Skips the holes of a sparse file, because a task can make its file terabytes long without
+    /// writing anything.
     pub fn next_written(&self, position: u64) -> io::Result<u64> {
         let _guard = self.lock().read();
         let location = self.find(self.head()?, position)?;
@@ -527,13 +545,13 @@ impl Log {
         Ok(location.position.saturating_add(hole_bytes))
     }
 
-    /// Finds the file and the offset of the byte at `position` in the task's whole output. If rotation has deleted that
-    /// byte, finds the oldest remaining byte.
+    /// Finds the file and the offset of the byte at `position` in the task's whole output. If
+    /// rotation has deleted that byte, finds the oldest remaining byte.
     fn find(&self, head: Head, position: u64) -> io::Result<ByteLocation> {
         let mut piece = None;
         if position < head.position {
-            // Take the oldest rotated file that ends after `position`. It contains the requested byte or, if that byte
-            // was deleted, the oldest remaining byte.
+            // Take the oldest rotated file that ends after `position`. It contains the requested
+            // byte or, if that byte was deleted, the oldest remaining byte.
             piece = self.pieces()?.into_iter().take_while(|piece| piece.end() > position).last();
         }
         Ok(match piece {
@@ -554,8 +572,8 @@ impl Log {
         let Some(newest) = self.newest()? else { return Ok(Head { position: 0, offset: 0 }) };
         let offset = newest.offset();
         let rotated_end = offset.saturating_add(newest.length);
-        // Check whether the range that was rotated last is still a hole in the output file. That is the case if the
-        // file system cannot collapse (cut out) the range, or has not done so yet.
+        // Check whether the range that was rotated last is still a hole in the output file. That is
+        // the case if the file system cannot collapse (cut out) the range, or has not done so yet.
         let punched = first_data(&self.file, offset)? >= rotated_end;
         Ok(Head { position: newest.end(), offset: if punched { rotated_end } else { offset } })
     }
@@ -564,7 +582,8 @@ impl Log {
         self.open_piece(&self.piece_name(1))
     }
 
-    /// Returns the rotated files, newest first, up to the empty file that marks a [trim](Self::trim).
+    /// Returns the rotated files, newest first, up to the empty file that marks a
+    /// [trim](Self::trim).
     fn pieces(&self) -> io::Result<Vec<RotatedFile>> {
         let mut pieces = Vec::new();
         for number in 1..=PIECES_MAX {
@@ -607,7 +626,8 @@ pub(crate) fn draft_name(output: &str) -> String {
     format!(".{output}.rotating")
 }
 
-/// Returns the offset of the first data byte at or after `offset`, or the file's length if no data follows.
+/// Returns the offset of the first data byte at or after `offset`, or the file's length if no data
+/// follows.
 pub fn first_data(file: &File, offset: u64) -> io::Result<u64> {
     seek(file, offset, Whence::SeekData)
 }

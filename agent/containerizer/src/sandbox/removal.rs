@@ -1,7 +1,8 @@
 //! Removing a directory tree that a hostile task may have made.
 //!
-//! Nothing outside the tree is touched: links are not followed and mounts are not entered. Deeply nested directories
-//! are moved to the top first, which bounds the number of open files. Immutable flags are cleared.
+//! Nothing outside the tree is touched: links are not followed and mounts are not entered. Deeply
+//! nested directories are moved to the top first, which bounds the number of open files. Immutable
+//! flags are cleared.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -34,8 +35,8 @@ pub enum RemovalError {
     Stopped,
 }
 
-/// Recursively removes the directory `name` in `parent`. The agent must own `parent`. Blocks, and checks `stop` at each
-/// step.
+/// Recursively removes the directory `name` in `parent`. The agent must own `parent`. Blocks, and
+/// checks `stop` at each step.
 ///
 /// # Errors
 /// Returns the first failure, after removing everything else.
@@ -52,9 +53,9 @@ pub(crate) fn remove_tree(
     let root = openat(&parent, name, flags, Mode::empty()).map_err(remove_error)?;
     let mut removal = Removal { root: &root, stop, moved: 0, first_error: None };
     removal.remove_contents(&root, &path, 0)?;
-    // Directories that were nested too deeply have been moved to the tree's root under numbered names. Remove them by
-    // those names instead of listing the root again. A listing can be slow even if the root is almost empty now,
-    // because ext4 never shrinks a directory.
+    // Directories that were nested too deeply have been moved to the tree's root under numbered
+    // names. Remove them by those names instead of listing the root again. A listing can be slow
+    // even if the root is almost empty now, because ext4 never shrinks a directory.
     let mut next = 0;
     while next < removal.moved {
         removal.remove_entry(&root, &path, OsStr::new(&moved_name(next)), 0)?;
@@ -69,8 +70,8 @@ pub(crate) fn remove_tree(
 struct Removal<'a> {
     root: &'a OwnedFd,
     stop: &'a AtomicBool,
-    /// Counts the directories that were nested deeper than [`DEPTH_MAX`] and were moved to the root of the tree, to be
-    /// removed later.
+    /// Counts the directories that were nested deeper than [`DEPTH_MAX`] and were moved to the root
+    /// of the tree, to be removed later.
     moved: u64,
     first_error: Option<RemovalError>,
 }
@@ -103,7 +104,8 @@ impl Removal<'_> {
         Ok(())
     }
 
-    /// Removes the entry `name` of the directory at `parent`. Returns an error only if the removal is asked to stop.
+    /// Removes the entry `name` of the directory at `parent`. Returns an error only if the removal
+    /// is asked to stop.
     fn remove_entry(
         &mut self,
         directory: &OwnedFd,
@@ -130,7 +132,8 @@ impl Removal<'_> {
             Ok(subdirectory) => {
                 self.remove_contents(&subdirectory, &path(), depth + 1)?;
                 match unlink(directory, name, UnlinkatFlags::RemoveDir) {
-                    // Ignore "directory not empty": the failure to remove an entry was already recorded.
+                    // Ignore "directory not empty": the failure to remove an entry was already
+                    // recorded.
                     Ok(()) | Err(Errno::ENOENT | Errno::ENOTEMPTY | Errno::EEXIST) => {}
                     Err(errno) => self.record_error(&path(), errno),
                 }
@@ -145,8 +148,8 @@ impl Removal<'_> {
             self.moved += 1;
             match renameat(directory, name, self.root, new_name.as_str()) {
                 Ok(()) => return,
-                // The name is taken, by a directory that an earlier removal attempt has moved here or by a file of the
-                // task. Try the next number.
+                // The name is taken, by a directory that an earlier removal attempt has moved here
+                // or by a file of the task. Try the next number.
                 Err(Errno::EEXIST | Errno::ENOTEMPTY | Errno::ENOTDIR) => {}
                 Err(errno) => {
                     self.moved -= 1;
@@ -167,8 +170,8 @@ impl Removal<'_> {
     }
 }
 
-/// Returns the new name of a directory that is nested too deeply to be removed recursively, and is therefore moved to
-/// the root of the tree.
+/// Returns the new name of a directory that is nested too deeply to be removed recursively, and is
+/// therefore moved to the root of the tree.
 fn moved_name(number: u64) -> String {
     format!(".deep.{number}")
 }
@@ -179,13 +182,14 @@ pub(super) fn unlink(directory: &OwnedFd, name: &OsStr, flags: UnlinkatFlags) ->
         Err(Errno::EPERM) => {}
         result => return result,
     }
-    // The directory or the entry may be immutable. If clearing fails, the final unlink reports the error.
+    // The directory or the entry may be immutable. If clearing fails, the final unlink reports the
+    // error.
     let _ = clear_protection(directory);
     let how = OpenHow::new()
         .flags(OFlag::O_RDONLY | OFlag::O_NONBLOCK | OFlag::O_NOCTTY | OFlag::O_CLOEXEC)
         .resolve(ResolveFlag::RESOLVE_NO_SYMLINKS | ResolveFlag::RESOLVE_BENEATH);
-    // Open only regular files and directories. Pipes and devices have no immutable or append-only flag, and opening
-    // them can have side effects.
+    // Open only regular files and directories. Pipes and devices have no immutable or append-only
+    // flag, and opening them can have side effects.
     let stat = fstatat(directory, name, AtFlags::AT_SYMLINK_NOFOLLOW)?;
     let kind = SFlag::from_bits_truncate(stat.st_mode & SFlag::S_IFMT.bits());
     if matches!(kind, SFlag::S_IFREG | SFlag::S_IFDIR)
@@ -302,8 +306,8 @@ mod tests {
         fs::write(fixture.path("elsewhere/data"), "precious").expect("writes");
         fs::write(fixture.path("tree/a/file"), "").expect("writes");
         let mount_point = fixture.path("tree/a/mounted");
-        // Bind-mount a directory of the same file system into the tree. The removal must detect this mount point,
-        // although it has the same device number as its parent.
+        // Bind-mount a directory of the same file system into the tree. The removal must detect
+        // this mount point, although it has the same device number as its parent.
         let nothing = None::<&str>;
         mount(Some(&fixture.path("elsewhere")), &mount_point, nothing, MsFlags::MS_BIND, nothing)
             .expect("root");
@@ -343,8 +347,8 @@ mod tests {
         let events = std::iter::from_fn(|| inotify.read_events().ok()).flatten();
         let open_events = events
             .filter(|event| event.mask.contains(AddWatchFlags::IN_OPEN) && event.name.is_none());
-        // The removal may open the tree's root directory only twice: once to get a descriptor, and once to list its
-        // entries.
+        // The removal may open the tree's root directory only twice: once to get a descriptor, and
+        // once to list its entries.
         assert!(open_events.count() <= 2);
     }
 }

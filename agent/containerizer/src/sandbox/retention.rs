@@ -17,9 +17,9 @@ pub struct Retention {
 }
 
 impl Retention {
-    /// Returns the maximum age of a sandbox: `delay · max(0, 1 − headroom − disk_usage)` (Mesos, `docs/tasks/sandbox.md`).
-    /// `disk_usage` ranges from 0 to 1. A non-finite value counts as an empty disk, so a failed measurement deletes nothing
-    /// early.
+    /// Returns the maximum age of a sandbox: `delay · max(0, 1 − headroom − disk_usage)` (Mesos,
+    /// `docs/tasks/sandbox.md`). `disk_usage` ranges from 0 to 1. A non-finite value counts as an
+    /// empty disk, so a failed measurement deletes nothing early.
     pub fn allowed_age(&self, disk_usage: f64) -> Duration {
         let usage = if disk_usage.is_finite() { disk_usage.clamp(0.0, 1.0) } else { 0.0 };
         let fraction = (1.0 - self.headroom - usage).clamp(0.0, 1.0);
@@ -30,8 +30,8 @@ impl Retention {
 /// Ended runs, ordered by their end time. The collection has an entry for each sandbox on disk.
 #[derive(Clone, Debug)]
 pub struct Collection<K> {
-    /// End times in monotonic nanoseconds, so that setting the wall clock does not age a sandbox. Runs that ended before this
-    /// process started have negative times.
+    /// End times in monotonic nanoseconds, so that setting the wall clock does not age a sandbox.
+    /// Runs that ended before this process started have negative times.
     ended: BTreeMap<K, i64>,
     by_time: BTreeSet<(i64, K)>,
 }
@@ -43,8 +43,8 @@ impl<K> Default for Collection<K> {
 }
 
 impl<K: Ord + Clone> Collection<K> {
-    /// Adds a run that ended at `ended_unix_ns`. A time in the future counts as now. If a run is added twice, the later time
-    /// wins.
+    /// Adds a run that ended at `ended_unix_ns`. A time in the future counts as now. If a run is
+    /// added twice, the later time wins.
     pub fn add(&mut self, now: Now, run: K, ended_unix_ns: i64) {
         let age = now.unix_ns.saturating_sub(ended_unix_ns).max(0);
         let mut end_time = monotonic(now).saturating_sub(age);
@@ -84,7 +84,8 @@ impl<K: Ord + Clone> Collection<K> {
         Some(run)
     }
 
-    /// Returns the monotonic time, in nanoseconds, at which the oldest run's sandbox becomes due for removal.
+    /// Returns the monotonic time, in nanoseconds, at which the oldest run's sandbox becomes due
+    /// for removal.
     pub fn poll_timeout(&self, allowed_age: Duration) -> Option<u64> {
         let (end_time, _) = self.by_time.first()?;
         Some(u64::try_from(end_time.saturating_add(nanos(allowed_age))).unwrap_or(0))
@@ -127,8 +128,8 @@ mod tests {
     #[test]
     fn takes_oldest_run_once_it_expires() {
         let mut runs = Collection::default();
-        // `at(10, 1010)` is 10 s on the monotonic clock and 1010 s on the wall clock. The three runs ended 5 s ago, 610
-        // s ago and in the future.
+        // `at(10, 1010)` is 10 s on the monotonic clock and 1010 s on the wall clock. The three
+        // runs ended 5 s ago, 610 s ago and in the future.
         runs.add(at(10, 1010), "new", 1_005_000_000_000);
         runs.add(at(10, 1010), "old", 400_000_000_000);
         runs.add(at(10, 1010), "future", 9_999_000_000_000);

@@ -1,10 +1,11 @@
 //! Schedules the rotation of output files.
 //!
-//! A one-shot inotify watch reports a write. One second later the file's size is checked and the watch is re-armed. So
-//! a quiet task costs nothing, and a busy task costs one check per second.
+//! A one-shot inotify watch reports a write. One second later the file's size is checked and the
+//! watch is re-armed. So a quiet task costs nothing, and a busy task costs one check per second.
 //!
-//! A task can delay system calls on its files for hours, for example by keeping the inode lock busy with large writes.
-//! All such calls therefore run on threads of their own, and the work on other files continues after a timeout.
+//! A task can delay system calls on its files for hours, for example by keeping the inode lock busy
+//! with large writes. All such calls therefore run on threads of their own, and the work on other
+//! files continues after a timeout.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs::File;
@@ -34,17 +35,21 @@ use crate::framework_permits::FrameworkPermits;
 const CHECK_DELAY: Duration = Duration::from_secs(1);
 /// Maximum number of concurrent rotations, to leave disk bandwidth to tasks.
 const ROTATIONS_AT_ONCE: usize = 2;
-/// Time after which a rotation no longer counts towards [`ROTATIONS_AT_ONCE`]. A rotation normally takes a second.
+/// Time after which a rotation no longer counts towards [`ROTATIONS_AT_ONCE`]. A rotation normally
+/// takes a second.
 const ROTATION_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time after which size checks, or the recovery of containers, continue without waiting for the current file.
+/// Time after which size checks, or the recovery of containers, continue without waiting for the
+/// current file.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
-/// Maximum time that the recovery of all containers together waits for their files. Without this limit, many tasks that
-/// keep their files locked could delay a restart until the master marks the agent unreachable.
+/// Maximum time that the recovery of all containers together waits for their files. Without this
+/// limit, many tasks that keep their files locked could delay a restart until the master marks the
+/// agent unreachable.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The files that tasks' output goes to.
 pub const OUTPUTS: [&str; 2] = ["stdout", "stderr"];
 
-/// The framework and the tenant of a container. Their rotations take turns with those of other owners.
+/// The framework and the tenant of a container. Their rotations take turns with those of other
+/// owners.
 #[derive(Clone, Debug)]
 pub(crate) struct LogOwner {
     pub(crate) framework: FrameworkId,
@@ -69,11 +74,13 @@ struct Rotator {
     locks: LogLocks,
     inotify: AsyncInotify,
     state: Mutex<State>,
-    /// Wakes the rotation loop when a file needs a size check without an inotify event, for example a newly added file.
+    /// Wakes the rotation loop when a file needs a size check without an inotify event, for example
+    /// a newly added file.
     due: Notify,
     rotation_permits: Arc<Semaphore>,
     /// Limits how many rotations of each role and principal may hold or wait for one of
-    /// `rotation_permits`. Otherwise the files of a thousand tasks would delay all other frameworks' rotations.
+    /// `rotation_permits`. Otherwise the files of a thousand tasks would delay all other
+    /// frameworks' rotations.
     per_framework: FrameworkPermits,
 }
 
@@ -101,10 +108,11 @@ struct WatchedFile {
     rotating: AtomicBool,
     /// True while the file is trimmed, so that a task that delays this occupies only one thread.
     trimming: AtomicBool,
-    /// True if the last attempt to rotate or watch this file failed. Further failures are not logged until a rotation
-    /// succeeds.
+    /// True if the last attempt to rotate or watch this file failed. Further failures are not
+    /// logged until a rotation succeeds.
     failed: AtomicBool,
-    /// Number of rotations that discarded their copy, because the task removed data from the file meanwhile.
+    /// Number of rotations that discarded their copy, because the task removed data from the file
+    /// meanwhile.
     discarded: AtomicU32,
 }
 
@@ -115,7 +123,8 @@ impl std::fmt::Debug for Rotation {
 }
 
 impl Rotation {
-    /// Starts log rotation for the sandboxes below `work_dir`. Must be called within a tokio runtime.
+    /// Starts log rotation for the sandboxes below `work_dir`. Must be called within a tokio
+    /// runtime.
     pub(crate) fn start(
         work_dir: &Path,
         limits: LogLimits,
@@ -176,15 +185,16 @@ impl Rotation {
         }
     }
 
-    /// Resumes rotating the output of a recovered container, and completes any interrupted rotation. Blocks for at most
-    /// [`CHECK_TIMEOUT`]; all calls together block for at most [`RECOVERY_TIMEOUT`].
+    /// Resumes rotating the output of a recovered container, and completes any interrupted
+    /// rotation. Blocks for at most [`CHECK_TIMEOUT`]; all calls together block for at most
+    /// [`RECOVERY_TIMEOUT`].
     pub(crate) fn resume(&self, container: &ContainerId, owner: LogOwner, sandbox: &Path) {
         let rotator = &self.0.rotator;
         let Some(method) = rotator.method else { return };
         rotator.state.lock().keys_by_container.entry(container.clone()).or_default();
         let (rotator, id, sandbox) = (Arc::clone(rotator), container.clone(), sandbox.to_owned());
-        // Use a separate channel to wait for the thread, because the receiver that `start_thread` returns has no
-        // `recv_timeout`.
+        // Use a separate channel to wait for the thread, because the receiver that `start_thread`
+        // returns has no `recv_timeout`.
         let (running, ended) = mpsc::sync_channel::<()>(0);
         start_thread(move || {
             let _running = running;
@@ -195,8 +205,8 @@ impl Rotation {
         let _ = ended.recv_timeout(remaining.min(CHECK_TIMEOUT));
     }
 
-    /// Discards all but the newest `tail_bytes` of each output of a running container, and returns the freed disk
-    /// space. A task can make this call wait for hours.
+    /// Discards all but the newest `tail_bytes` of each output of a running container, and returns
+    /// the freed disk space. A task can make this call wait for hours.
     pub(crate) async fn trim(&self, container: &ContainerId, tail_bytes: u64) -> u64 {
         let files = self.0.rotator.state.lock().files_of(container);
         let mut freed_bytes: u64 = 0;
@@ -300,8 +310,8 @@ impl Rotator {
         let Some(keys) = state.keys_by_container.get_mut(container) else { return };
         keys.push(key);
         state.logs.insert(key, Arc::new(watched));
-        // Schedule a size check right away, because the file may already exceed its limit. The size check also adds the
-        // file's inotify watch.
+        // Schedule a size check right away, because the file may already exceed its limit. The size
+        // check also adds the file's inotify watch.
         state.due.insert(key);
         drop(state);
         self.due.notify_one();
@@ -327,7 +337,8 @@ impl Rotator {
                     self.state.lock().start_round();
                     let (this, runtime) = (Arc::clone(&self), Handle::current());
                     if let Some(ended) = start_thread(move || this.check_due(&runtime)) {
-                        // If the size checks time out, the next iteration continues with the remaining files.
+                        // If the size checks time out, the next iteration continues with the
+                        // remaining files.
                         let _ = timeout(CHECK_TIMEOUT, ended).await;
                     }
                 }
@@ -350,16 +361,16 @@ impl Rotator {
         }
     }
 
-    /// Re-arms the inotify watches of the files that need a size check, and starts rotating the files that exceed the
-    /// size limit.
+    /// Re-arms the inotify watches of the files that need a size check, and starts rotating the
+    /// files that exceed the size limit.
     fn check_due(self: &Arc<Self>, runtime: &Handle) {
         for key in std::iter::from_fn(|| self.state.lock().unchecked.pop_front()) {
             let Some(watched) = self.state.lock().logs.get(&key).cloned() else { continue };
             let log = match self.open(&watched.sandbox, watched.name, Some(watched.inode)) {
                 Ok(log) => log,
                 Err(error) => {
-                    // The task has probably removed or replaced its output file. The original file can then no longer
-                    // be opened by its path, so it gets no new inotify watch.
+                    // The task has probably removed or replaced its output file. The original file
+                    // can then no longer be opened by its path, so it gets no new inotify watch.
                     watched.warn_once(
                         &error,
                         "could not open a task's log file; the file is no longer rotated",
@@ -456,7 +467,8 @@ impl Rotator {
         };
         watched.rotating.store(false, Ordering::Release);
         if needs_recheck {
-            // Schedule another size check of the file, because the task may have written more during the rotation.
+            // Schedule another size check of the file, because the task may have written more
+            // during the rotation.
             let mut state = self.state.lock();
             if state.logs.contains_key(&key) {
                 state.due.insert(key);
@@ -468,9 +480,10 @@ impl Rotator {
 }
 
 impl WatchedFile {
-    /// Returns the delay before each rotation. It is zero at first, and doubles with every discarded copy. Otherwise a
-    /// task could make the agent copy the same data every second, by truncating one byte during each copy. A
-    /// successful rotation does not reset the delay, because a task can cause one without writing any data.
+    /// Returns the delay before each rotation. It is zero at first, and doubles with every
+    /// discarded copy. Otherwise a task could make the agent copy the same data every second, by
+    /// truncating one byte during each copy. A successful rotation does not reset the delay,
+    /// because a task can cause one without writing any data.
     fn backoff(&self) -> Duration {
         CHECK_DELAY * (2_u32.saturating_pow(self.discarded.load(Ordering::Acquire)) - 1)
     }

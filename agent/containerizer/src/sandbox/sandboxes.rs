@@ -28,7 +28,8 @@ pub struct SandboxOptions {
 }
 
 impl Default for SandboxOptions {
-    /// Mesos' defaults for garbage collection; output rotates at 100 MiB and keeps four rotated files.
+    /// Mesos' defaults for garbage collection; output rotates at 100 MiB and keeps four rotated
+    /// files.
     fn default() -> Self {
         SandboxOptions {
             retention: Retention { delay: Duration::from_secs(7 * 24 * 3600), headroom: 0.1 },
@@ -72,7 +73,8 @@ impl Sandboxes {
         })
     }
 
-    /// Creates the sandbox of a new run. Its retention period starts with [`mark_ended`](Self::mark_ended).
+    /// Creates the sandbox of a new run. Its retention period starts with
+    /// [`mark_ended`](Self::mark_ended).
     pub(crate) fn create(
         &self,
         ids: &SandboxId,
@@ -90,8 +92,8 @@ impl Sandboxes {
         Ok(sandbox)
     }
 
-    /// Resumes log rotation in the sandbox of a recovered container, and protects the sandbox from garbage collection.
-    /// `sandbox` is empty if the path is unknown. Blocks briefly.
+    /// Resumes log rotation in the sandbox of a recovered container, and protects the sandbox from
+    /// garbage collection. `sandbox` is empty if the path is unknown. Blocks briefly.
     pub(crate) fn adopt(&self, container: &ContainerId, tenant: Tenant, sandbox: &Path) {
         let ids = SandboxId::from_path(&self.work_dir, sandbox);
         if let Some(ids) = &ids {
@@ -101,9 +103,10 @@ impl Sandboxes {
         self.collector.mark_live(container, ids);
     }
 
-    /// Schedules garbage collection for all sandboxes on disk that belong to no live container. Call
-    /// [`adopt`](Self::adopt) for each live container first. `recorded` lists the containers that were running when the
-    /// machine went down; the retention period of their sandboxes starts now. Blocks.
+    /// Schedules garbage collection for all sandboxes on disk that belong to no live container.
+    /// Call [`adopt`](Self::adopt) for each live container first. `recorded` lists the containers
+    /// that were running when the machine went down; the retention period of their sandboxes starts
+    /// now. Blocks.
     pub(crate) fn scan(&self, recorded: &BTreeSet<ContainerId>) {
         self.collector.scan(recorded);
     }
@@ -122,7 +125,8 @@ impl Sandboxes {
         }
     }
 
-    /// Starts removing the sandboxes of ended containers, oldest first, until their disk has `reserve` free.
+    /// Starts removing the sandboxes of ended containers, oldest first, until their disk has
+    /// `reserve` free.
     pub(crate) fn free_reserve(&self, reserve: Reserve) {
         self.collector.free_reserve(reserve);
     }
@@ -145,8 +149,8 @@ impl Sandboxes {
         self.locks.clone()
     }
 
-    /// Stops garbage collection and aborts the removals in progress. The agent finishes those removals at its next
-    /// start.
+    /// Stops garbage collection and aborts the removals in progress. The agent finishes those
+    /// removals at its next start.
     pub(crate) fn stop(&self) {
         self.collector_task.0.abort();
         self.collector.stop();

@@ -137,8 +137,8 @@ impl Rule {
         Ok(())
     }
 
-    /// Returns whether the rule has several conditions on the same system call argument. As in runc, such a rule
-    /// matches if any one of its conditions holds, instead of all conditions.
+    /// Returns whether the rule has several conditions on the same system call argument. As in
+    /// runc, such a rule matches if any one of its conditions holds, instead of all conditions.
     fn has_alternative_conditions(&self) -> bool {
         let arguments = self.args.as_deref().unwrap_or_default();
         let indices = arguments.iter().map(|argument| argument.index);
@@ -182,7 +182,8 @@ fn running_kernel() -> String {
     name.map(|name| name.release().to_string_lossy().into_owned()).unwrap_or_default()
 }
 
-/// Parses the major and minor number of a kernel version, such as 4 and 8 from `4.8` or `4.8.0-2-amd64`.
+/// Parses the major and minor number of a kernel version, such as 4 and 8 from `4.8` or
+/// `4.8.0-2-amd64`.
 fn version(text: &str) -> Option<(u32, u32)> {
     let mut numbers = text.split(|c: char| !c.is_ascii_digit()).map_while(|part| part.parse().ok());
     Some((numbers.next()?, numbers.next().unwrap_or(0)))

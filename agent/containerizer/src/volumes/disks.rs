@@ -1,7 +1,9 @@
-//! Checks at startup that the volumes exist, and that other users cannot control the directories that lead to them.
+//! Checks at startup that the volumes exist, and that other users cannot control the directories
+//! that lead to them.
 //!
-//! The agent resolves these paths as root, to delete files and to change owners. A symbolic link on the way would
-//! redirect those changes to any directory. Once the check has passed, other users cannot add such a link.
+//! The agent resolves these paths as root, to delete files and to change owners. A symbolic link on
+//! the way would redirect those changes to any directory. Once the check has passed, other users
+//! cannot add such a link.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -50,16 +52,17 @@ pub enum DiskError {
     },
 }
 
-/// Checks the root of each PATH and MOUNT disk, and the `volumes` directory of every disk. Creates missing roots. Call
-/// it before anything else uses these directories, and after `work_dir` itself has been checked.
+/// Checks the root of each PATH and MOUNT disk, and the `volumes` directory of every disk. Creates
+/// missing roots. Call it before anything else uses these directories, and after `work_dir` itself
+/// has been checked.
 ///
 /// # Errors
 /// Fails if another user could redirect the path of a volume, or could have done so earlier.
 pub fn check_disks(work_dir: &Path, resources: &Resources) -> Result<(), DiskError> {
     for root in additional_roots(work_dir, resources) {
         protected_directory(&root, create_traversable).map_err(|error| match error {
-            // Replace this error, because its message advises a recursive `chown`. That command would also change the
-            // owners of the files in volumes.
+            // Replace this error, because its message advises a recursive `chown`. That command
+            // would also change the owners of the files in volumes.
             DirectoryError::Owner { path, owner, .. } => DiskError::Owner { path, owner },
             source => DiskError::Root { path: root.clone(), source },
         })?;
@@ -71,7 +74,8 @@ pub fn check_disks(work_dir: &Path, resources: &Resources) -> Result<(), DiskErr
 /// Checks that the persistent volumes that the agent has created still have their directories.
 ///
 /// # Errors
-/// Fails if a directory is missing. Usually its disk is not mounted, so new volumes would go to the wrong disk.
+/// Fails if a directory is missing. Usually its disk is not mounted, so new volumes would go to the
+/// wrong disk.
 pub fn check_volumes(work_dir: &Path, record: &ResourcesRecord) -> Result<(), DiskError> {
     // The core reports an invalid record.
     let [total, configured] = [&record.total, &record.configured]
@@ -94,8 +98,9 @@ pub(crate) fn additional_roots(work_dir: &Path, resources: &Resources) -> BTreeS
     disks.map(|(root, _)| root).collect()
 }
 
-/// Checks the directories between a disk's root and its volumes. Another user may have created them before the root was
-/// protected. Checks parents first, so that other users cannot replace a directory after it has been checked.
+/// Checks the directories between a disk's root and its volumes. Another user may have created them
+/// before the root was protected. Checks parents first, so that other users cannot replace a
+/// directory after it has been checked.
 fn check_tree(root: &Path) -> Result<(), DiskError> {
     let volumes = root.join("volumes");
     check_entry(&volumes)?;
@@ -114,8 +119,9 @@ fn check_tree(root: &Path) -> Result<(), DiskError> {
     Ok(())
 }
 
-/// Checks that `path` is not a symbolic link, belongs to the agent's user, and is not world-writable. Accepts a missing
-/// `path`: its parent directory has passed the check, so only the agent can create it.
+/// Checks that `path` is not a symbolic link, belongs to the agent's user, and is not
+/// world-writable. Accepts a missing `path`: its parent directory has passed the check, so only the
+/// agent can create it.
 fn check_entry(path: &Path) -> Result<(), DiskError> {
     let path = path.to_owned();
     let metadata = match fs::symlink_metadata(&path) {
@@ -161,8 +167,8 @@ mod tests {
         Resources::parse(&json, "*").unwrap()
     }
 
-    /// Calls `plant` to create an unsafe entry at each path of `FIXED_PARTS`, on each type of disk. Asserts that
-    /// `check_disks` fails with the error that `plant` returns.
+    /// Calls `plant` to create an unsafe entry at each path of `FIXED_PARTS`, on each type of disk.
+    /// Asserts that `check_disks` fails with the error that `plant` returns.
     fn assert_rejected(plant: impl Fn(PathBuf) -> DiskError) {
         for part in FIXED_PARTS {
             for kind in [None, Some("PATH"), Some("MOUNT")] {

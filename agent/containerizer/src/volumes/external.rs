@@ -1,8 +1,8 @@
 //! External volumes, which Docker's volume plugins provide.
 //!
-//! A plugin mounts a volume in its own directory, and the launcher binds that mount into the container's mount
-//! namespace. The agent's view of a sandbox therefore never contains the volume, so the agent cannot delete, measure or
-//! wait for the volume's files.
+//! A plugin mounts a volume in its own directory, and the launcher binds that mount into the
+//! container's mount namespace. The agent's view of a sandbox therefore never contains the volume,
+//! so the agent cannot delete, measure or wait for the volume's files.
 //!
 //! | Module | Contents |
 //! |---|---|
@@ -40,11 +40,13 @@ pub use self::policy::{VolumeDrivers, VolumeDriversError};
 use self::record::Record;
 use crate::{StartError, span};
 
-/// Directory of the records, in the work directory. A plugin may remember its mounts across a reboot.
+/// Directory of the records, in the work directory. A plugin may remember its mounts across a
+/// reboot.
 const RECORDS: &str = "volumes/external";
 /// Time for which a launch waits for a mount, as in Docker.
 const MOUNT_TIMEOUT: Duration = Duration::from_secs(120);
-/// Maximum number of attachments per role and driver. Each attachment that waits for a hung plugin holds a socket.
+/// Maximum number of attachments per role and driver. Each attachment that waits for a hung plugin
+/// holds a socket.
 const ATTACHMENTS_MAX: usize = 1024;
 /// Interval of the warnings about a container that waits for an unmount.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
@@ -72,7 +74,8 @@ pub(crate) enum AttachError {
     Outside(PathBuf),
 }
 
-/// The attachments of all containers. Each attachment has its own async task, so a plugin delays only its own users.
+/// The attachments of all containers. Each attachment has its own async task, so a plugin delays
+/// only its own users.
 #[derive(Debug)]
 pub(crate) struct ExternalVolumes {
     drivers: VolumeDrivers,
@@ -82,7 +85,8 @@ pub(crate) struct ExternalVolumes {
 }
 
 impl ExternalVolumes {
-    /// Creates the mount directories, because a launch can hide only a directory that exists. Blocks.
+    /// Creates the mount directories, because a launch can hide only a directory that exists.
+    /// Blocks.
     pub(crate) fn open(work_dir: &Path, drivers: VolumeDrivers) -> Result<Arc<Self>, StartError> {
         for path in drivers.mount_directories() {
             host_mount::create_directory(&path)
@@ -92,7 +96,8 @@ impl ExternalVolumes {
         Ok(Arc::new(ExternalVolumes { drivers, records, attachments: Mutex::default() }))
     }
 
-    /// Takes over the volumes of the `live` containers, and releases all other volumes in the background. Blocks.
+    /// Takes over the volumes of the `live` containers, and releases all other volumes in the
+    /// background. Blocks.
     pub(crate) fn recover(self: &Arc<Self>, live: &BTreeSet<String>) -> Result<(), StartError> {
         let records = Record::load_all(&self.records)
             .map_err(|source| StartError::ReadDirectory { path: self.records.clone(), source })?;
@@ -109,8 +114,8 @@ impl ExternalVolumes {
         Ok(())
     }
 
-    /// Mounts a container's volume number `index`, and returns its path on the host. The caller must release the
-    /// container's volumes even if this call fails or is cancelled.
+    /// Mounts a container's volume number `index`, and returns its path on the host. The caller
+    /// must release the container's volumes even if this call fails or is cancelled.
     pub(crate) async fn attach(
         self: &Arc<Self>,
         container: &ContainerId,
@@ -153,8 +158,8 @@ impl ExternalVolumes {
         }
     }
 
-    /// Unmounts a container's volumes. Waits without a time limit, because a mount may hold data that the next writer
-    /// needs. Does not wait for a volume that the container never received.
+    /// Unmounts a container's volumes. Waits without a time limit, because a mount may hold data
+    /// that the next writer needs. Does not wait for a volume that the container never received.
     pub(crate) async fn release(&self, container: &ContainerId) {
         self.start_release(container);
         for control in self.of_container(container) {

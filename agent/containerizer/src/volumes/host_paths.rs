@@ -17,7 +17,8 @@ use nix::sys::stat::{Mode, fstat, mkdirat};
 use crate::host::path_lookup::{Links, open_path};
 use crate::host::real_path::real_path;
 
-/// Files and directories that tasks may mount, with everything below them. The default allows nothing.
+/// Files and directories that tasks may mount, with everything below them. The default allows
+/// nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AllowedHostPaths(Vec<Entry>);
 
@@ -33,11 +34,11 @@ struct Entry {
 pub(crate) struct HostPath {
     /// The path without symbolic links.
     pub(crate) path: PathBuf,
-    /// Mount with an id mapping, so that files have the same owners in the container as on the host. Root in the
-    /// container then has root's access to these files.
+    /// Mount with an id mapping, so that files have the same owners in the container as on the
+    /// host. Root in the container then has root's access to these files.
     pub(crate) maps_ids: bool,
-    /// Inode number that `path` had when the agent checked it. The mount requires the same inode, so a task cannot swap
-    /// the path after the check.
+    /// Inode number that `path` had when the agent checked it. The mount requires the same inode,
+    /// so a task cannot swap the path after the check.
     pub(crate) inode: u64,
 }
 
@@ -104,8 +105,9 @@ impl HostPathError {
 }
 
 impl AllowedHostPaths {
-    /// Creates the missing directory `path` and its parents with the permissions of `user`. Does nothing unless the task may
-    /// write below the closest existing directory. The arguments are those of [`resolve`](Self::resolve).
+    /// Creates the missing directory `path` and its parents with the permissions of `user`. Does
+    /// nothing unless the task may write below the closest existing directory. The arguments are
+    /// those of [`resolve`](Self::resolve).
     pub(crate) fn create(
         &self,
         path: &Path,
@@ -117,7 +119,8 @@ impl AllowedHostPaths {
         let existing =
             ancestors.find(|(_, found)| !found.as_ref().is_err_and(HostPathError::is_missing));
         let Some((ancestor, Ok(parent))) = existing else { return Ok(()) };
-        // Only the closest entry counts: a read-only entry elsewhere below `parent` does not contain the new directory.
+        // Only the closest entry counts: a read-only entry elsewhere below `parent` does not
+        // contain the new directory.
         let containing =
             self.real_entries().filter(|(allowed, _)| parent.path.starts_with(allowed));
         let closest = containing.max_by_key(|(allowed, _)| allowed.as_os_str().len());
@@ -136,8 +139,9 @@ impl AllowedHostPaths {
 
     /// Checks that a task may mount the absolute host path `path`, and resolves its symbolic links.
     ///
-    /// `private_paths` lists paths that tasks must not see. `path` must be neither above nor below any of them. `user`
-    /// needs search permission for each directory between the `--allowed-host-paths` entry and `path`.
+    /// `private_paths` lists paths that tasks must not see. `path` must be neither above nor below
+    /// any of them. `user` needs search permission for each directory between the
+    /// `--allowed-host-paths` entry and `path`.
     pub(crate) fn resolve(
         &self,
         path: &Path,
@@ -145,15 +149,15 @@ impl AllowedHostPaths {
         private_paths: &[PathBuf],
         user: FileAccess<'_>,
     ) -> Result<HostPath, HostPathError> {
-        // Compare the path with `--allowed-host-paths` before resolving symbolic links. Otherwise the error would
-        // reveal whether a file outside the allowed paths exists.
+        // Compare the path with `--allowed-host-paths` before resolving symbolic links. Otherwise
+        // the error would reveal whether a file outside the allowed paths exists.
         let matching = self.0.iter().filter(|entry| path.starts_with(&entry.path));
         let Some(matching) = matching.max_by_key(|entry| entry.path.as_os_str().len()) else {
             return Err(HostPathError::NotAllowed(path.to_owned()));
         };
         let open_error = |source| HostPathError::Open { path: path.to_owned(), source };
-        // Look the path up with the task user's permissions before resolving it as root, so that errors do not reveal
-        // files that the user cannot see.
+        // Look the path up with the task user's permissions before resolving it as root, so that
+        // errors do not reveal files that the user cannot see.
         matching.look_up(&matching.path, path, user, Links::Anywhere).map_err(open_error)?;
         let resolved_path = real_path(path).map_err(open_error)?;
         let (entries, other_entries): (Vec<_>, Vec<_>) =
@@ -188,9 +192,9 @@ impl AllowedHostPaths {
 }
 
 impl Entry {
-    /// Returns the inode number of `path`, which is at or below `allowed_path`. Opens `allowed_path` with root's
-    /// permissions. Resolves the rest of the path with the permissions that `user` would have if `allowed_path`
-    /// were mounted into the container.
+    /// Returns the inode number of `path`, which is at or below `allowed_path`. Opens
+    /// `allowed_path` with root's permissions. Resolves the rest of the path with the permissions
+    /// that `user` would have if `allowed_path` were mounted into the container.
     fn look_up(
         &self,
         allowed_path: &Path,
@@ -312,8 +316,9 @@ mod tests {
             .expect_err("other users of the image should be refused");
     }
 
-    /// Regression test: `canonicalize` looks up the whole prefix again for each component, which took seconds for links
-    /// in a deep directory. Here the prefix exceeds `PATH_MAX`, so such a lookup fails instead of being slow.
+    /// Regression test: `canonicalize` looks up the whole prefix again for each component, which
+    /// took seconds for links in a deep directory. Here the prefix exceeds `PATH_MAX`, so such a
+    /// lookup fails instead of being slow.
     #[test]
     fn resolves_links_without_looking_up_each_prefix() {
         let directory = tempfile::tempdir().unwrap();

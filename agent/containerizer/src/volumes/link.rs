@@ -1,8 +1,9 @@
-//! Makes a task's persistent volumes appear in its sandbox as symbolic links, as Mesos does without the
-//! `filesystem/linux` isolator.
+//! Makes a task's persistent volumes appear in its sandbox as symbolic links, as Mesos does without
+//! the `filesystem/linux` isolator.
 //!
-//! The links are created before the task's files are placed in the sandbox. Links that already exist in the sandbox are
-//! never followed. The task's user becomes the volume's owner; a shared volume keeps the user of its first task.
+//! The links are created before the task's files are placed in the sandbox. Links that already
+//! exist in the sandbox are never followed. The task's user becomes the volume's owner; a shared
+//! volume keeps the user of its first task.
 
 use std::fs::File;
 use std::io;
@@ -56,11 +57,13 @@ pub(crate) struct PersistentVolume {
 }
 
 impl PersistentVolume {
-    /// Returns the inode number of the relative `path` in the volume. Fails unless `user` has search permission for the
-    /// directories on that path. Follows no symbolic links. Blocks briefly.
+    /// Returns the inode number of the relative `path` in the volume. Fails unless `user` has
+    /// search permission for the directories on that path. Follows no symbolic links. Blocks
+    /// briefly.
     ///
-    /// A container with a user namespace can switch to any user id that is mapped into it. The permission check is
-    /// therefore skipped for the leading directories that belong to such a user id.
+    /// A container with a user namespace can switch to any user id that is mapped into it. The
+    /// permission check is therefore skipped for the leading directories that belong to such a user
+    /// id.
     pub(crate) fn look_up(
         &self,
         path: &Path,
@@ -85,7 +88,8 @@ impl PersistentVolume {
     }
 }
 
-/// Makes `owner` the owner of the persistent volumes in `resources`, and returns them. Blocks briefly.
+/// Makes `owner` the owner of the persistent volumes in `resources`, and returns them. Blocks
+/// briefly.
 pub(crate) fn claim(
     work_dir: &Path,
     resources: &Resources,
@@ -135,8 +139,8 @@ pub(crate) fn link(
 pub(super) fn set_owner(volume: &Path, shared: bool, owner: FileOwner) -> io::Result<()> {
     let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
     let directory = File::from(open(volume, flags, Mode::empty())?);
-    // Do not change the volume's owner if the task runs as root, because root has access anyway. Also do not change it
-    // if the volume is shared and already belongs to a non-root user.
+    // Do not change the volume's owner if the task runs as root, because root has access anyway.
+    // Also do not change it if the volume is shared and already belongs to a non-root user.
     let has_owner = shared && directory.metadata()?.uid() != 0;
     if owner.uid == 0 || has_owner {
         return Ok(());
@@ -175,7 +179,8 @@ fn open_or_create_directory(
     name: &str,
     owner: FileOwner,
 ) -> io::Result<OwnedFd> {
-    // All users of an image must reach the link. The sandbox or its parent keeps the host's users out.
+    // All users of an image must reach the link. The sandbox or its parent keeps the host's users
+    // out.
     let created = match mkdirat(&directory, name, Mode::from_bits_truncate(0o755)) {
         Ok(()) => true,
         Err(Errno::EEXIST) => false,
@@ -236,8 +241,8 @@ mod tests {
         }
     }
 
-    /// Regression test: a task could mount a subdirectory of a shared volume, although the task's user had no
-    /// permission to enter the volume.
+    /// Regression test: a task could mount a subdirectory of a shared volume, although the task's
+    /// user had no permission to enter the volume.
     #[test]
     fn path_in_a_volume_needs_permission_to_search_the_directories_above_it() {
         let fixture = Fixture::new();

@@ -1,4 +1,5 @@
-//! Mounts a volume into a running container, for an executor that receives a task with a new volume.
+//! Mounts a volume into a running container, for an executor that receives a task with a new
+//! volume.
 
 use std::ffi::CString;
 use std::io;
@@ -17,7 +18,8 @@ use super::VolumeRoot;
 
 const READABLE: Mode = Mode::from_bits_truncate(0o755);
 
-/// Mounts the volume at `path` in the mount namespace of `process`, unless it is already visible. Blocks briefly.
+/// Mounts the volume at `path` in the mount namespace of `process`, unless it is already visible.
+/// Blocks briefly.
 pub(crate) fn mount_into_container(
     path: &Path,
     roots: &[VolumeRoot],
@@ -43,12 +45,12 @@ pub(crate) fn mount_into_container(
     })
 }
 
-/// Creates the mount point `path` below `root`, a directory that holds volumes. In the container, a read-only file
-/// system is mounted over `root` to hide its contents. This function therefore creates the directories through a
-/// writable copy of that mount.
+/// Creates the mount point `path` below `root`, a directory that holds volumes. In the container, a
+/// read-only file system is mounted over `root` to hide its contents. This function therefore
+/// creates the directories through a writable copy of that mount.
 ///
-/// The same file system is mounted over the container's other hidden directories, so the new, empty directories may
-/// appear there too.
+/// The same file system is mounted over the container's other hidden directories, so the new, empty
+/// directories may appear there too.
 fn make_mount_point(root: &Path, path: &Path) -> io::Result<()> {
     let relative = path.strip_prefix(root).map_err(io::Error::other)?;
     let writable_mount = copy_mount(open_directory(root)?.as_fd())?;

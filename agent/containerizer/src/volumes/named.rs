@@ -1,4 +1,5 @@
-//! Named volumes, like those of Docker's `local` driver: directories that are created at their first use, and removed only on request.
+//! Named volumes, like those of Docker's `local` driver: directories that are created at their
+//! first use, and removed only on request.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -12,7 +13,8 @@ use nix::unistd::syncfs;
 use super::link::set_owner;
 use crate::sandbox::FileOwner;
 
-/// Directory beside a role's volumes in which their first content is prepared. No volume's name begins with a dot.
+/// Directory beside a role's volumes in which their first content is prepared. No volume's name
+/// begins with a dot.
 const STAGING: &str = ".staging";
 /// Directory of the named volumes, in the work directory.
 pub(crate) const NAMED: &str = "volumes/named";
@@ -34,15 +36,16 @@ pub(super) fn staging_path(volume: &Path) -> PathBuf {
     volume.with_file_name(STAGING).join(volume.file_name().unwrap_or_default())
 }
 
-/// Returns the canonical path of a named volume, and creates the directory if necessary. Volume names are scoped to the
-/// role. The volume belongs to the user of the first task that uses it.
+/// Returns the canonical path of a named volume, and creates the directory if necessary. Volume
+/// names are scoped to the role. The volume belongs to the user of the first task that uses it.
 pub(crate) fn open_named(
     work_dir: &Path,
     role: &str,
     name: &str,
     owner: FileOwner,
 ) -> io::Result<PathBuf> {
-    // The role and the volume's name were validated, so the path built from them cannot lead out of `volumes/named`.
+    // The role and the volume's name were validated, so the path built from them cannot lead out of
+    // `volumes/named`.
     let path = named_path(work_dir, role, name);
     DirBuilder::new().recursive(true).mode(0o700).create(path.parent().unwrap_or(work_dir))?;
     DirBuilder::new().recursive(true).mode(0o755).create(&path)?;
@@ -50,11 +53,12 @@ pub(crate) fn open_named(
     path.canonicalize()
 }
 
-/// Gives an empty volume the content, owner and mode of the directory that `write` creates at the path that it is given.
-/// `write` returns false if it has nothing to write. Blocks.
+/// Gives an empty volume the content, owner and mode of the directory that `write` creates at the
+/// path that it is given. `write` returns false if it has nothing to write. Blocks.
 ///
-/// Other tasks may have mounted the volume, so the content is prepared out of their reach, and then moved entry by entry.
-/// After a crash, the next call discards partial content, or finishes moving complete content.
+/// Other tasks may have mounted the volume, so the content is prepared out of their reach, and then
+/// moved entry by entry. After a crash, the next call discards partial content, or finishes moving
+/// complete content.
 pub(crate) fn fill_named(
     volume: &Path,
     write: impl FnOnce(&Path) -> io::Result<bool>,

@@ -1,4 +1,5 @@
-//! Opens directories of a pod or parent container to its children, which may run as different users.
+//! Opens directories of a pod or parent container to its children, which may run as different
+//! users.
 
 use std::fs::File;
 use std::io;
@@ -16,8 +17,8 @@ use crate::sandbox::FileOwner;
 const DIRECTORY: OFlag = OFlag::O_DIRECTORY.union(OFlag::O_NOFOLLOW).union(OFlag::O_CLOEXEC);
 const ALL_USERS: Mode = Mode::from_bits_truncate(0o777);
 
-/// Creates the missing directories of the relative `path` in `sandbox`, writable for all users. Follows no symbolic
-/// links. Blocks.
+/// Creates the missing directories of the relative `path` in `sandbox`, writable for all users.
+/// Follows no symbolic links. Blocks.
 pub(crate) fn share_directory(sandbox: &Path, path: &Path, owner: FileOwner) -> io::Result<()> {
     let mut directory = open(sandbox, DIRECTORY, Mode::empty())?;
     for name in path {
@@ -39,15 +40,16 @@ pub(crate) fn share_directory(sandbox: &Path, path: &Path, owner: FileOwner) -> 
     Ok(())
 }
 
-/// Opens a persistent volume of the parent to `user` without locking out the parent's other children. The first writer
-/// becomes the owner, and each further user gets an ACL entry. A shared resource may be in use outside the parent, so
-/// it keeps its permissions. Blocks.
+/// Opens a persistent volume of the parent to `user` without locking out the parent's other
+/// children. The first writer becomes the owner, and each further user gets an ACL entry. A shared
+/// resource may be in use outside the parent, so it keeps its permissions. Blocks.
 pub(crate) fn share_volume(
     volume: &PersistentVolume,
     user: FileOwner,
     read_only: bool,
 ) -> io::Result<()> {
-    // The tasks of a pod start concurrently. Lock the role's directory, because a task may lock the volume itself.
+    // The tasks of a pod start concurrently. Lock the role's directory, because a task may lock the
+    // volume itself.
     let role = File::open(volume.path.parent().unwrap_or(&volume.path))?;
     role.lock()?;
     if !read_only {

@@ -7,8 +7,8 @@ use std::sync::mpsc;
 
 use crate::sandbox::remove_tree;
 
-/// Handle to the thread that deletes the data of destroyed volumes. Dropping the handle stops the thread. The agent
-/// deletes any remaining data at its next start.
+/// Handle to the thread that deletes the data of destroyed volumes. Dropping the handle stops the
+/// thread. The agent deletes any remaining data at its next start.
 #[derive(Debug)]
 pub(super) struct Remover {
     /// Queue of the directories whose contents the thread deletes.
@@ -21,7 +21,8 @@ impl Remover {
         let (queue, receiver) = mpsc::channel::<PathBuf>();
         let stop = Arc::new(AtomicBool::new(false));
         let stop_flag = Arc::clone(&stop);
-        // A single thread leaves disk bandwidth to tasks. The queue stays short: one entry per destroyed volume.
+        // A single thread leaves disk bandwidth to tasks. The queue stays short: one entry per
+        // destroyed volume.
         let work = move || {
             for directory in receiver {
                 if stop_flag.load(Ordering::Relaxed) {
@@ -42,8 +43,8 @@ impl Remover {
 
     /// Schedules the deletion of the directory's contents.
     pub(super) fn remove(&self, directory: PathBuf) {
-        // The send fails if the deletion thread could not be started. The agent then deletes the data at its next
-        // start.
+        // The send fails if the deletion thread could not be started. The agent then deletes the
+        // data at its next start.
         let _ = self.queue.send(directory);
     }
 }

@@ -1,6 +1,7 @@
 //! The directory in a persistent volume that a Docker container mounts instead of the whole volume.
 //!
-//! Only its owner may enter a volume, which keeps the host's users out. A subdirectory can be open to all users of an image.
+//! Only its owner may enter a volume, which keeps the host's users out. A subdirectory can be open
+//! to all users of an image.
 
 use std::fs::{File, Permissions};
 use std::io;
@@ -17,7 +18,8 @@ use crate::sandbox::FileOwner;
 /// The name of a new directory until it has its owner and mode.
 const DRAFT: &str = ".mezzo-draft";
 
-/// Creates the directory `name` in a volume, unless that name exists. No task may be using the volume.
+/// Creates the directory `name` in a volume, unless that name exists. No task may be using the
+/// volume.
 pub(crate) fn create_subdirectory(
     volume: &Path,
     name: &Path,

@@ -1,5 +1,5 @@
-//! Lets a confined container see only its own volumes. File permissions are not enough, because different tasks
-//! may run as the same user.
+//! Lets a confined container see only its own volumes. File permissions are not enough, because
+//! different tasks may run as the same user.
 
 use std::path::{Path, PathBuf};
 
@@ -11,13 +11,14 @@ use super::{VolumeError, disk_root, locate};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VolumeRoot {
     path: PathBuf,
-    /// True if `path` is the root directory of a MOUNT disk, instead of a `volumes` directory. The whole disk is then
-    /// hidden from tasks, except for their own volumes.
+    /// True if `path` is the root directory of a MOUNT disk, instead of a `volumes` directory. The
+    /// whole disk is then hidden from tasks, except for their own volumes.
     is_whole_disk: bool,
 }
 
 impl VolumeRoot {
-    /// Returns `<work_dir>/volumes`, which holds the volumes that are not on a separate PATH or MOUNT disk.
+    /// Returns `<work_dir>/volumes`, which holds the volumes that are not on a separate PATH or
+    /// MOUNT disk.
     pub(crate) fn in_work_dir(work_dir: &Path) -> VolumeRoot {
         VolumeRoot { path: work_dir.join("volumes"), is_whole_disk: false }
     }
@@ -33,8 +34,8 @@ impl VolumeRoot {
                 }
                 Ok(None) | Err(_) => continue,
             };
-            // Skip a disk's directory if it contains the work directory. Hiding it from containers would hide their
-            // sandboxes too.
+            // Skip a disk's directory if it contains the work directory. Hiding it from containers
+            // would hide their sandboxes too.
             if !roots.contains(&root) && !work_dir.starts_with(&root.path) {
                 roots.push(root);
             }
@@ -46,7 +47,8 @@ impl VolumeRoot {
         &self.path
     }
 
-    /// Returns the `volumes` directory on this disk, in which the agent creates the disk's persistent volumes.
+    /// Returns the `volumes` directory on this disk, in which the agent creates the disk's
+    /// persistent volumes.
     pub(crate) fn volumes_directory(&self) -> PathBuf {
         if self.is_whole_disk { self.path.join("volumes") } else { self.path.clone() }
     }
@@ -60,8 +62,9 @@ pub(crate) struct Visibility {
 }
 
 impl Visibility {
-    /// Hides all `roots`, except for the persistent volumes in the container's `resources`. Volumes that the
-    /// container gets after its launch are mounted by [`mount_into_container`](super::mount_into_container()).
+    /// Hides all `roots`, except for the persistent volumes in the container's `resources`. Volumes
+    /// that the container gets after its launch are mounted by
+    /// [`mount_into_container`](super::mount_into_container()).
     pub(crate) fn new(
         work_dir: &Path,
         roots: &[VolumeRoot],

@@ -13,8 +13,8 @@ pub(crate) struct Health {
     failures: u32,
     /// Number of consecutive failures that kills the task; at least 1.
     limit: u32,
-    /// Time on the monotonic clock at which the grace period ends; `None` if the check has no grace period, or a
-    /// regular run has passed.
+    /// Time on the monotonic clock at which the grace period ends; `None` if the check has no grace
+    /// period, or a regular run has passed.
     grace_end_ns: Option<u64>,
 }
 
@@ -31,8 +31,8 @@ pub(super) enum HealthAction {
 }
 
 impl Health {
-    /// Creates the health state of a task. After an agent restart, `reported` is the health in the task's latest status
-    /// update, and `failures` is the number of consecutive failures so far.
+    /// Creates the health state of a task. After an agent restart, `reported` is the health in the
+    /// task's latest status update, and `failures` is the number of consecutive failures so far.
     pub(super) fn new(
         command_start: CommandStart,
         check: &v1::HealthCheck,
@@ -40,8 +40,8 @@ impl Health {
         failures: u32,
     ) -> Health {
         let grace = check.grace_period_seconds();
-        // A task whose health was reported either has passed a check or is past its grace period. But the successful run
-        // may have been a startup probe, which does not end that period.
+        // A task whose health was reported either has passed a check or is past its grace period.
+        // But the successful run may have been a startup probe, which does not end that period.
         let has_grace =
             grace > 0.0 && (reported.is_none() || check.startup_delay_seconds.is_some());
         Health {

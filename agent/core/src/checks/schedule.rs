@@ -1,6 +1,7 @@
 //! The schedule of a check: a delay after the start, then an interval after each result.
 //!
-//! A check with `startup_delay_seconds` also has *startup probes* between these regular runs, until it has passed.
+//! A check with `startup_delay_seconds` also has *startup probes* between these regular runs, until
+//! it has passed.
 
 use std::time::Duration;
 
@@ -11,10 +12,12 @@ use super::{CommandStart, duration_from_secs};
 
 /// Minimum interval between runs. A zero interval would be a busy loop.
 pub(crate) const INTERVAL_MIN: Duration = Duration::from_millis(100);
-/// Minimum pause before a startup probe over TCP or HTTP. A command is more expensive, and keeps [`INTERVAL_MIN`].
+/// Minimum pause before a startup probe over TCP or HTTP. A command is more expensive, and keeps
+/// [`INTERVAL_MIN`].
 const NETWORK_PAUSE_MIN: Duration = Duration::from_millis(2);
-/// The pause before a startup probe is the task's age divided by this number. A server is thus found at most a quarter
-/// later than it was ready, and the number of probes grows only with the logarithm of its start time.
+/// The pause before a startup probe is the task's age divided by this number. A server is thus
+/// found at most a quarter later than it was ready, and the number of probes grows only with the
+/// logarithm of its start time.
 const AGE_PER_PAUSE: u32 = 4;
 
 /// The timing of a single check.

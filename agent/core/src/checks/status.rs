@@ -5,7 +5,8 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::check_status_info::{Command, Http, Tcp};
 use v1::check_info::Type;
 
-/// Returns the `CheckStatusInfo` for a check that has no result. Only the check's type is filled in.
+/// Returns the `CheckStatusInfo` for a check that has no result. Only the check's type is filled
+/// in.
 pub(crate) fn empty_status(check: &v1::CheckInfo) -> Option<v1::CheckStatusInfo> {
     let mut status = v1::CheckStatusInfo { r#type: check.r#type, ..Default::default() };
     match check.r#type() {
@@ -17,8 +18,9 @@ pub(crate) fn empty_status(check: &v1::CheckInfo) -> Option<v1::CheckStatusInfo>
     Some(status)
 }
 
-/// Converts the outcome of a check to a `CheckStatusInfo`. If the check ran but produced no exit code or other result,
-/// only the check's type is filled in. Returns `None` if the agent could not run the check.
+/// Converts the outcome of a check to a `CheckStatusInfo`. If the check ran but produced no exit
+/// code or other result, only the check's type is filled in. Returns `None` if the agent could not
+/// run the check.
 pub(crate) fn status_of(
     check: &v1::CheckInfo,
     outcome: &CheckOutcome,

@@ -11,8 +11,8 @@ use crate::core::Core;
 use crate::tasks::TaskKey;
 
 impl Core {
-    /// Reports the progress of an image pull to the framework. An executor's registration timeout is suspended during
-    /// the pull.
+    /// Reports the progress of an image pull to the framework. An executor's registration timeout
+    /// is suspended during the pull.
     pub(super) fn container_pulling(&mut self, now: Now, id: &ContainerId, progress: &str) {
         match self.live_owner(id) {
             Some(ContainerOwner::Task(key)) => self.report_progress(now, &key, progress),
@@ -21,8 +21,8 @@ impl Core {
         }
     }
 
-    /// Handles the end of an image pull. Stores the resolved image, which the status updates of the container's tasks
-    /// report. The image is checkpointed later, when the container starts.
+    /// Handles the end of an image pull. Stores the resolved image, which the status updates of the
+    /// container's tasks report. The image is checkpointed later, when the container starts.
     pub(super) fn container_pulled(
         &mut self,
         now: Now,
@@ -35,8 +35,8 @@ impl Core {
         }
     }
 
-    /// Reports the progress of an image pull as a status update. Skips the report while an earlier update is
-    /// unacknowledged, so that reports cannot pile up.
+    /// Reports the progress of an image pull as a status update. Skips the report while an earlier
+    /// update is unacknowledged, so that reports cannot pile up.
     fn report_progress(&mut self, now: Now, key: &TaskKey, progress: &str) {
         let is_waiting = self.tasks.get(key).is_some_and(|task| !task.is_being_killed());
         if is_waiting && self.updates.pending(key).next().is_none() {

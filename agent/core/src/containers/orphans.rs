@@ -1,4 +1,5 @@
-//! [`Orphans`]: containers that the restarted agent found on the host, but that have no valid checkpoint record.
+//! [`Orphans`]: containers that the restarted agent found on the host, but that have no valid
+//! checkpoint record.
 
 use std::collections::BTreeSet;
 
@@ -21,8 +22,9 @@ impl Orphans {
         output.when_durable(|after| Effect::Destroy { container: id.clone(), after });
     }
 
-    /// Forgets an orphan (a container without a valid checkpoint record) after it was destroyed. Also emits
-    /// `DeleteContainer`, because that change makes the containerizer drop its own state of the container.
+    /// Forgets an orphan (a container without a valid checkpoint record) after it was destroyed.
+    /// Also emits `DeleteContainer`, because that change makes the containerizer drop its own state
+    /// of the container.
     pub(super) fn remove(&mut self, id: &ContainerId, output: &mut Output) {
         self.0.remove(id);
         output.persist(vec![Change::DeleteContainer(id.clone())]);

@@ -64,7 +64,8 @@ impl Containers {
         Some(&self.by_id.get(id)?.owner)
     }
 
-    /// Returns the executor under which the container's sandbox is filed. A command task is its own executor.
+    /// Returns the executor under which the container's sandbox is filed. A command task is its own
+    /// executor.
     pub(super) fn executor_key(&self, id: &ContainerId) -> Option<ExecutorKey> {
         Some(match &self.outermost(id)?.owner {
             ContainerOwner::Task((framework, task)) => (framework.clone(), task.as_str().into()),
@@ -101,7 +102,8 @@ impl Containers {
         }
     }
 
-    /// Returns the networks of the container or its pod. The list is empty for a container on the host's network.
+    /// Returns the networks of the container or its pod. The list is empty for a container on the
+    /// host's network.
     pub(crate) fn networks(&self, id: &ContainerId) -> &[v1::NetworkInfo] {
         self.outermost(id).map_or(&[], |container| &container.networks)
     }
@@ -160,8 +162,9 @@ impl Containers {
         });
     }
 
-    /// Adds a container from the checkpoint. The record does not say whether the container runs a command task or an
-    /// executor, so a command task is assumed until [`Self::claim`] assigns the container to an executor.
+    /// Adds a container from the checkpoint. The record does not say whether the container runs a
+    /// command task or an executor, so a command task is assumed until [`Self::claim`] assigns the
+    /// container to an executor.
     pub(super) fn recover(&mut self, record: ContainerRecord) {
         let ContainerRecord { pid, start_time_ticks, .. } = record;
         let process = (pid != 0).then_some(Process { pid, start_time_ticks });
@@ -182,8 +185,8 @@ impl Containers {
         );
     }
 
-    /// Assigns a container to a recovered executor, even if the container's record is lost. Returns `false` if another executor
-    /// has claimed the container.
+    /// Assigns a container to a recovered executor, even if the container's record is lost. Returns
+    /// `false` if another executor has claimed the container.
     pub(crate) fn claim(&mut self, id: &ContainerId, key: &ExecutorKey) -> bool {
         match self.by_id.get_mut(id).map(|container| &mut container.owner) {
             Some(ContainerOwner::Executor(current)) => return current == key,
@@ -193,7 +196,8 @@ impl Containers {
         true
     }
 
-    /// Assigns a nested container to a recovered task, because the container's record names only the pod.
+    /// Assigns a nested container to a recovered task, because the container's record names only
+    /// the pod.
     pub(crate) fn claim_nested(&mut self, id: &ContainerId, key: &TaskKey) {
         if let Some(container) = self.by_id.get_mut(id).filter(|_| id.parent().is_some()) {
             container.owner = ContainerOwner::Task(key.clone());
@@ -206,8 +210,8 @@ impl Containers {
         }
     }
 
-    /// Asks the I/O shell to destroy a container, at most once. A pod's container waits until those of its tasks are
-    /// destroyed.
+    /// Asks the I/O shell to destroy a container, at most once. A pod's container waits until those
+    /// of its tasks are destroyed.
     pub(crate) fn destroy(&mut self, id: &ContainerId, output: &mut Output) {
         let Some(container) = self.by_id.get_mut(id) else { return };
         if !std::mem::replace(&mut container.destroying, true) {
@@ -290,8 +294,8 @@ impl Containers {
 }
 
 impl ContainerOwner {
-    /// Returns the container that this task or executor uses now, or `None` if it has ended. A framework can reuse an
-    /// id, so an older container with the same owner may still exist.
+    /// Returns the container that this task or executor uses now, or `None` if it has ended. A
+    /// framework can reuse an id, so an older container with the same owner may still exist.
     pub(super) fn current_container<'a>(
         &self,
         tasks: &'a Tasks,

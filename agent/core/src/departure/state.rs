@@ -51,7 +51,8 @@ impl Departure {
         }
     }
 
-    /// Deletes the agent's id from the checkpoint if the phase is `Unregistering`. Returns `false` in any other phase.
+    /// Deletes the agent's id from the checkpoint if the phase is `Unregistering`. Returns `false`
+    /// in any other phase.
     pub(super) fn end_membership(
         &mut self,
         identity: &mut IdentityState,

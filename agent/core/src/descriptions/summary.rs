@@ -1,14 +1,15 @@
 //! Summaries: shortened copies of a large `TaskInfo`, `ExecutorInfo` or `FrameworkInfo`.
 //!
-//! The checkpoint record of a task or executor holds the summary, and a separate record holds the full message. The
-//! agent falls back on the summary if the separate record is damaged.
+//! The checkpoint record of a task or executor holds the summary, and a separate record holds the
+//! full message. The agent falls back on the summary if the separate record is damaged.
 //! A summary is enough to keep a task running, check it, kill it and report its end.
 
 use mezzo_proto::v1;
 use mezzo_types::Resources;
 use prost::Message;
 
-/// Maximum size of a field in a summary. Larger messages are omitted, and longer strings are truncated.
+/// Maximum size of a field in a summary. Larger messages are omitted, and longer strings are
+/// truncated.
 const FIELD_BYTES_MAX: usize = 2 << 10;
 /// Maximum number of capabilities in a summary; Mesos defines fewer than ten.
 const CAPABILITIES_MAX: usize = 32;
@@ -59,7 +60,8 @@ pub(crate) fn of_framework(info: &v1::FrameworkInfo) -> v1::FrameworkInfo {
     }
 }
 
-/// Adds up resources of the same kind. A framework can split its resources into any number of entries.
+/// Adds up resources of the same kind. A framework can split its resources into any number of
+/// entries.
 pub(crate) fn merged_resources(resources: &[v1::Resource]) -> Vec<v1::Resource> {
     Resources::from_proto(resources).unwrap_or_default().to_proto()
 }

@@ -10,8 +10,8 @@ use crate::effect::{Change, ViewChange};
 use crate::output::Output;
 use crate::time::duration;
 
-/// Extra time for an executor to end its tasks and send their terminal updates. It starts when the drain's maximum
-/// grace period ends.
+/// Extra time for an executor to end its tasks and send their terminal updates. It starts when the
+/// drain's maximum grace period ends.
 const REPORTING_TIME: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
@@ -22,8 +22,8 @@ pub(crate) struct DrainState {
 #[derive(Clone, Copy, Debug)]
 struct ActiveDrain {
     config: v1::DrainConfig,
-    /// Time at which the drain was first requested. After an agent restart, the time at which the drain was restored
-    /// from the checkpoint.
+    /// Time at which the drain was first requested. After an agent restart, the time at which the
+    /// drain was restored from the checkpoint.
     since_unix_ns: i64,
     /// Monotonic time at which the agent destroys the remaining executors.
     due_ns: Option<u64>,
@@ -65,7 +65,8 @@ impl DrainState {
         self.resume(now, config, output);
     }
 
-    /// Activates a drain in memory and in the API's view. The caller must make sure that the drain is checkpointed.
+    /// Activates a drain in memory and in the API's view. The caller must make sure that the drain
+    /// is checkpointed.
     pub(super) fn resume(&mut self, now: Now, config: v1::DrainConfig, output: &mut Output) {
         let since_unix_ns = self.active.map_or(now.unix_ns, |drain| drain.since_unix_ns);
         let requested_ns = config
@@ -77,7 +78,8 @@ impl DrainState {
         output.view(ViewChange::Drain(Some((config, since_unix_ns))));
     }
 
-    /// Cancels the drain, so that the agent accepts tasks again. Tasks that are already being killed are still killed.
+    /// Cancels the drain, so that the agent accepts tasks again. Tasks that are already being
+    /// killed are still killed.
     pub(crate) fn stop(&mut self, output: &mut Output) {
         if self.active.take().is_some() {
             output.persist_synced(vec![Change::PutDrain(None)]);

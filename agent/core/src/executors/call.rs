@@ -58,8 +58,8 @@ impl ExecutorRefusal {
 }
 
 impl Core {
-    /// Handles a call of the executor API. The validation steps run in the same order and give the same error messages
-    /// as in Mesos 1.11, `src/slave/http.cpp`.
+    /// Handles a call of the executor API. The validation steps run in the same order and give the
+    /// same error messages as in Mesos 1.11, `src/slave/http.cpp`.
     pub(crate) fn executor_call(
         &mut self,
         now: Now,
@@ -79,8 +79,8 @@ impl Core {
                 let Some(stream) = stream else {
                     return self.answer(request, Err(ExecutorRefusal::MisplacedSubscribe));
                 };
-                // Answer the call before subscribing the executor, because the answer must precede the first event on
-                // the stream.
+                // Answer the call before subscribing the executor, because the answer must precede
+                // the first event on the stream.
                 self.answer(request, Ok(ExecutorAnswer::Subscribed));
                 let subscribe = call.subscribe.unwrap_or_default();
                 self.executors.update(&key, |executor| executor.set_upid(upid));
@@ -98,13 +98,13 @@ impl Core {
             }
             call::Type::Heartbeat | call::Type::Unknown => {}
         }
-        // The call may have been a status update that ended the executor's last task. A draining agent then sends
-        // SHUTDOWN, which must follow the ACKNOWLEDGED event for that update.
+        // The call may have been a status update that ended the executor's last task. A draining
+        // agent then sends SHUTDOWN, which must follow the ACKNOWLEDGED event for that update.
         self.drain_executor_if_idle(now, &key);
     }
 
-    /// Returns the key of the executor that made the call. Returns `None` for HEARTBEAT, whose framework id and
-    /// executor id are not checked.
+    /// Returns the key of the executor that made the call. Returns `None` for HEARTBEAT, whose
+    /// framework id and executor id are not checked.
     fn caller(
         &self,
         call: &Call,
@@ -124,8 +124,8 @@ impl Core {
         let Some(executor) = self.executors.get(&key).filter(|executor| !executor.is_pod()) else {
             return Err(ExecutorRefusal::UnknownExecutor);
         };
-        // Reject a token that was issued for an earlier container of this executor. Leftover processes of that
-        // container still have the token.
+        // Reject a token that was issued for an earlier container of this executor. Leftover
+        // processes of that container still have the token.
         if let Some(container) = container.filter(|id| id != executor.container()) {
             return Err(ExecutorRefusal::StaleToken(container));
         }
@@ -172,8 +172,8 @@ impl Core {
             return;
         }
         self.statistics.messages_valid += 1;
-        // Copy the data. `message.data` shares the buffer of the whole received message, and would keep that buffer in
-        // memory.
+        // Copy the data. `message.data` shares the buffer of the whole received message, and would
+        // keep that buffer in memory.
         let data = Bytes::copy_from_slice(&message.data);
         self.send_event(&key, event::Type::Message, |event| {
             event.message = Some(event::Message { data })

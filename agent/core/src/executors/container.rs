@@ -34,7 +34,8 @@ impl Core {
         self.publish_executor(key);
     }
 
-    /// Resizes the container to the current resources of the executor and its tasks, now or after the resize in progress.
+    /// Resizes the container to the current resources of the executor and its tasks, now or after
+    /// the resize in progress.
     pub(super) fn resize_executor(&mut self, key: &ExecutorKey) {
         if self.executors.get(key).is_none_or(Executor::is_terminating) {
             return;
@@ -47,9 +48,9 @@ impl Core {
         self.publish_executor(key);
     }
 
-    /// Starts the pending resize of an executor's container, if any: checkpoints the new resources, then requests the
-    /// resize. The container's record can be large, so it is written once per resize instead of once per added or
-    /// removed task.
+    /// Starts the pending resize of an executor's container, if any: checkpoints the new resources,
+    /// then requests the resize. The container's record can be large, so it is written once per
+    /// resize instead of once per added or removed task.
     fn run_pending_resize(&mut self, key: &ExecutorKey) {
         let Some(resize_seq) = self.executors.update(key, Executor::begin_resize).flatten() else {
             return;
@@ -78,7 +79,8 @@ impl Core {
         self.run_pending_resize(key);
     }
 
-    /// Fails the new tasks that depend on a resize which a plugin has refused. The executor's other tasks go on.
+    /// Fails the new tasks that depend on a resize which a plugin has refused. The executor's other
+    /// tasks go on.
     pub(crate) fn executor_resize_refused(
         &mut self,
         now: Now,
@@ -131,8 +133,8 @@ impl Core {
         }
     }
 
-    /// Tells the master that an executor exited. As in Mesos, the message is not retried; if it is lost, the master
-    /// sees in the next registration that the executor is gone.
+    /// Tells the master that an executor exited. As in Mesos, the message is not retried; if it is
+    /// lost, the master sees in the next registration that the executor is gone.
     pub(super) fn send_executor_exited(&mut self, key: &ExecutorKey, exit: CommandExit) {
         let wait_status = match exit {
             CommandExit::Status(status) => status,
@@ -145,8 +147,8 @@ impl Core {
         };
         match self.link.registered_id() {
             Some(link) => self.output.send(link, agent_to_master::Message::ExecutorExited(exited)),
-            // The agent may already have sent a `Register` that lists the executor as running. Report the exit once the
-            // master has confirmed the registration.
+            // The agent may already have sent a `Register` that lists the executor as running.
+            // Report the exit once the master has confirmed the registration.
             None => self.link.hold_exit(exited),
         }
     }

@@ -49,14 +49,15 @@ pub(crate) struct Executor {
     stream: Option<ExecutorStreamId>,
     /// The name and address with which a v0 executor registered.
     upid: Option<String>,
-    /// Time on the monotonic clock by which the executor must subscribe or, if it is shutting down, exit.
+    /// Time on the monotonic clock by which the executor must subscribe or, if it is shutting down,
+    /// exit.
     due_ns: Option<u64>,
     /// The container's images are being pulled, so the registration timeout is suspended.
     pulling: bool,
     /// The live tasks with their resources, including the queued tasks.
     tasks: BTreeMap<TaskId, Resources>,
-    /// Running total of the resources of the executor and its tasks. Recomputing the sum at each task launch would take
-    /// time quadratic in the number of tasks.
+    /// Running total of the resources of the executor and its tasks. Recomputing the sum at each
+    /// task launch would take time quadratic in the number of tasks.
     resources: Resources,
     queue: Queue,
     /// True once the agent has sent at least one task to the executor.
@@ -85,9 +86,9 @@ impl Executor {
         }
     }
 
-    /// Creates an executor and queues its initial tasks. The container is launched with the resources of these
-    /// tasks, so the tasks need not wait for a resize of the container. The caller must still add each task with
-    /// [`Self::adopt`].
+    /// Creates an executor and queues its initial tasks. The container is launched with the
+    /// resources of these tasks, so the tasks need not wait for a resize of the container. The
+    /// caller must still add each task with [`Self::adopt`].
     pub(super) fn with_tasks(
         info: Arc<v1::ExecutorInfo>,
         role: String,
@@ -97,8 +98,8 @@ impl Executor {
         Executor { queue: Queue::with_first(initial_batch), ..Self::new(info, role, container) }
     }
 
-    /// Restores an executor from its checkpoint record, without its tasks. Returns `None` if the record has no
-    /// `ExecutorInfo`.
+    /// Restores an executor from its checkpoint record, without its tasks. Returns `None` if the
+    /// record has no `ExecutorInfo`.
     pub(super) fn from_record(record: ExecutorRecord) -> Option<Self> {
         let phase = match record.phase() {
             executor_record::Phase::Registering => ExecutorPhase::Registering,
@@ -116,8 +117,9 @@ impl Executor {
         })
     }
 
-    /// Returns the executor's checkpoint record, with `framework_info` unset. A large `ExecutorInfo` is stored in a
-    /// separate record, which is added to `changes` unless it exists already.
+    /// Returns the executor's checkpoint record, with `framework_info` unset. A large
+    /// `ExecutorInfo` is stored in a separate record, which is added to `changes` unless it exists
+    /// already.
     pub(super) fn record(
         &self,
         key: &ExecutorKey,
@@ -178,7 +180,8 @@ impl Executor {
         is_pod(&self.info)
     }
 
-    /// Returns the resources of the container. For a pod they exclude the tasks, which have their own containers.
+    /// Returns the resources of the container. For a pod they exclude the tasks, which have their
+    /// own containers.
     pub(super) fn container_resources(&self) -> Resources {
         if self.is_pod() { own_resources(&self.info, &self.role) } else { self.resources.clone() }
     }
@@ -201,13 +204,15 @@ impl Executor {
         self.phase == ExecutorPhase::Subscribed && self.stream.is_some()
     }
 
-    /// Returns whether all of the executor's tasks ended before any was delivered to it. The agent shuts such an
-    /// executor down, because the executor might otherwise wait forever for its first task.
+    /// Returns whether all of the executor's tasks ended before any was delivered to it. The agent
+    /// shuts such an executor down, because the executor might otherwise wait forever for its first
+    /// task.
     pub(super) fn is_unneeded(&self) -> bool {
         !self.has_received_task && self.tasks.is_empty()
     }
 
-    /// Returns whether a v0 caller may act as this executor. The executor is bound to the first UPID that registers.
+    /// Returns whether a v0 caller may act as this executor. The executor is bound to the first
+    /// UPID that registers.
     pub(super) fn accepts_upid(&self, upid: &str) -> bool {
         self.phase == ExecutorPhase::Registering || self.upid.as_deref() == Some(upid)
     }
@@ -299,8 +304,8 @@ impl Executor {
         self.due_ns = None;
     }
 
-    /// Begins to shut the executor down. Returns `true` if the executor gets a grace period, and `false` if it has
-    /// never subscribed and so cannot receive SHUTDOWN.
+    /// Begins to shut the executor down. Returns `true` if the executor gets a grace period, and
+    /// `false` if it has never subscribed and so cannot receive SHUTDOWN.
     pub(super) fn shut_down(&mut self, now: Now, config: &Config) -> bool {
         let graceful = self.phase != ExecutorPhase::Registering || self.stream.is_some();
         self.terminate();
@@ -310,8 +315,8 @@ impl Executor {
         graceful
     }
 
-    /// Terminates the executor without a grace period. Its tasks will end with `failure`, unless an earlier failure is
-    /// recorded.
+    /// Terminates the executor without a grace period. Its tasks will end with `failure`, unless an
+    /// earlier failure is recorded.
     pub(crate) fn fail(&mut self, failure: Failure) {
         self.failure.get_or_insert(failure);
         self.terminate();

@@ -28,8 +28,8 @@ pub(crate) struct ExecutorLaunch {
     pub(crate) executor: v1::ExecutorInfo,
     pub(crate) position: LaunchPosition,
     pub(crate) group: bool,
-    /// True if the master expects this launch to start a new executor. The master then already counts that executor's
-    /// resources as used.
+    /// True if the master expects this launch to start a new executor. The master then already
+    /// counts that executor's resources as used.
     pub(crate) launch_executor: bool,
     /// The role to which the resources of this launch are allocated.
     pub(crate) role: String,
@@ -180,9 +180,11 @@ impl Core {
         tasks: Vec<(TaskKey, Task)>,
     ) {
         let mut info = launch.executor;
-        // Fill in the framework id, because a framework may omit it from the `ExecutorInfo`, as in Mesos.
+        // Fill in the framework id, because a framework may omit it from the `ExecutorInfo`, as in
+        // Mesos.
         info.framework_id = Some((&key.0).into());
-        // Copy `data`. It shares the buffer of the received message, and would keep that whole buffer in memory.
+        // Copy `data`. It shares the buffer of the received message, and would keep that whole
+        // buffer in memory.
         info.data = info.data.map(|data| Bytes::copy_from_slice(&data));
         let redacted = info.without_secrets();
         let original = Arc::new(info);
@@ -274,10 +276,10 @@ impl Core {
         if !launch.launch_executor {
             return;
         }
-        // The master expected this launch to start an executor, and counts that executor's resources as used until the
-        // agent reports its exit. So report an exit now. If an executor with the same id is already running, the master
-        // would take the report to mean that executor. In that case shut it down instead, as Mesos does; its exit is
-        // then reported.
+        // The master expected this launch to start an executor, and counts that executor's
+        // resources as used until the agent reports its exit. So report an exit now. If an executor
+        // with the same id is already running, the master would take the report to mean that
+        // executor. In that case shut it down instead, as Mesos does; its exit is then reported.
         if self.executors.contains(key) {
             self.shut_down_executor(now, key);
         } else {

@@ -1,13 +1,15 @@
-//! Pods: executors of type DEFAULT. The agent does the work of Mesos' default executor, so a pod has no process.
+//! Pods: executors of type DEFAULT. The agent does the work of Mesos' default executor, so a pod
+//! has no process.
 //!
 //! ```text
 //!  first group ─► Registering ──Started──► Subscribed ──last task ends, or SHUTDOWN──► Terminating ─► ended
 //!                 (tasks are queued)       (groups launch at once)                     (tasks are killed)
 //! ```
 //!
-//! The pod's container holds the sandbox, the network and the persistent volumes. Delivering a task means launching it
-//! in a nested container, and from then on the task behaves like a command task. A task that ends in any state but
-//! `TASK_FINISHED` ends the other tasks of its group, but no other group.
+//! The pod's container holds the sandbox, the network and the persistent volumes. Delivering a task
+//! means launching it in a nested container, and from then on the task behaves like a command task.
+//! A task that ends in any state but `TASK_FINISHED` ends the other tasks of its group, but no
+//! other group.
 
 use std::time::Duration;
 
@@ -57,7 +59,8 @@ impl Core {
             changes.extend(self.container_record(&container));
             launches.push((task, container, original.info));
         }
-        // One write covers the whole group, so a restarted agent finds either all of its tasks queued or none.
+        // One write covers the whole group, so a restarted agent finds either all of its tasks
+        // queued or none.
         self.output.persist(changes);
         for (task, container, info) in launches {
             // The user and the resources were validated when the group arrived.
@@ -100,8 +103,8 @@ impl Core {
         }
     }
 
-    /// Shuts a pod down if it has no tasks. Also shuts it down, without a long grace period, if it maps a host port
-    /// that belonged to an ended task, because the master offers that port again.
+    /// Shuts a pod down if it has no tasks. Also shuts it down, without a long grace period, if it
+    /// maps a host port that belonged to an ended task, because the master offers that port again.
     fn shut_down_pod_if_done(&mut self, now: Now, key: &ExecutorKey) {
         let Some(pod) = self.pod(key) else { return };
         if pod.is_idle() {
@@ -129,7 +132,8 @@ impl Core {
         }
     }
 
-    /// Continues a pod after a restart of the agent. The tasks in nested containers have been resumed already.
+    /// Continues a pod after a restart of the agent. The tasks in nested containers have been
+    /// resumed already.
     pub(super) fn resume_pod(
         &mut self,
         now: Now,
@@ -179,7 +183,8 @@ impl Core {
         self.shut_down_pod_if_done(now, key);
     }
 
-    /// Shuts a pod down so that its tasks have their own grace periods up to `grace_max`, instead of the executor's.
+    /// Shuts a pod down so that its tasks have their own grace periods up to `grace_max`, instead
+    /// of the executor's.
     pub(crate) fn shut_down_pod_within(
         &mut self,
         now: Now,
@@ -192,7 +197,8 @@ impl Core {
         }
     }
 
-    /// Keeps further groups out of a pod that exceeded a limit, because its container is being destroyed.
+    /// Keeps further groups out of a pod that exceeded a limit, because its container is being
+    /// destroyed.
     pub(crate) fn pod_limited(&mut self, key: &ExecutorKey) {
         if self.pod(key).is_some() {
             self.executors.update(key, Executor::terminate);

@@ -11,12 +11,13 @@ pub(crate) struct Batch {
     pub(super) group: bool,
 }
 
-/// The undelivered tasks of an executor. Each task waits until the container has been resized to include its resources.
-/// Resizes are numbered from 1; the number is the `resize_seq` field of effects and events. Number 0 stands
-/// for the container's initial size.
+/// The undelivered tasks of an executor. Each task waits until the container has been resized to
+/// include its resources. Resizes are numbered from 1; the number is the `resize_seq` field of
+/// effects and events. Number 0 stands for the container's initial size.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
-    /// Batches in the order of their arrival. Each has the number of the container resize that it must wait for.
+    /// Batches in the order of their arrival. Each has the number of the container resize that it
+    /// must wait for.
     batches: VecDeque<(Batch, u64)>,
     requested_seq: u64,
     confirmed_seq: u64,
@@ -24,8 +25,8 @@ pub(super) struct Queue {
 }
 
 impl Queue {
-    /// Creates a queue with the executor's first batch of tasks. The container starts with the resources of these
-    /// tasks, so they need not wait until it is resized.
+    /// Creates a queue with the executor's first batch of tasks. The container starts with the
+    /// resources of these tasks, so they need not wait until it is resized.
     pub(super) fn with_first(initial_batch: Batch) -> Self {
         Queue { batches: [(initial_batch, 0)].into(), ..Queue::default() }
     }
@@ -39,7 +40,8 @@ impl Queue {
         self.batches.push_back((batch, self.requested_seq + 1));
     }
 
-    /// Removes and returns the first batch once the container has been resized to include the batch's resources.
+    /// Removes and returns the first batch once the container has been resized to include the
+    /// batch's resources.
     pub(super) fn pop_ready(&mut self) -> Option<Batch> {
         self.batches
             .pop_front_if(|(_, resize)| *resize <= self.confirmed_seq)
@@ -73,8 +75,9 @@ impl Queue {
         self.requested_seq += 1;
     }
 
-    /// Starts the requested resize of the container and returns its sequence number. Returns `None` if a resize is in
-    /// progress or none was requested. Requests that arrive during a resize are merged into the next resize.
+    /// Starts the requested resize of the container and returns its sequence number. Returns `None`
+    /// if a resize is in progress or none was requested. Requests that arrive during a resize are
+    /// merged into the next resize.
     pub(super) fn begin_resize(&mut self) -> Option<u64> {
         if self.resizing || self.confirmed_seq >= self.requested_seq {
             return None;

@@ -10,8 +10,9 @@
 //!
 //! A framework that is not partition-aware gets the state in parentheses.
 //!
-//! Queued tasks are delivered after the restart. If a task was sent to the executor, has no status update and is
-//! missing from SUBSCRIBE, it never reached the executor. It ends with `TASK_DROPPED`, as in Mesos.
+//! Queued tasks are delivered after the restart. If a task was sent to the executor, has no status
+//! update and is missing from SUBSCRIBE, it never reached the executor. It ends with
+//! `TASK_DROPPED`, as in Mesos.
 
 use std::collections::BTreeMap;
 
@@ -84,8 +85,8 @@ impl Core {
         for key in self.executors.keys() {
             self.executors.update(&key, |executor| executor.rebuild_queue(&key, &self.tasks));
         }
-        // The restart may have come between the end of a task and the kill of its group. Such a task is still here,
-        // because its acknowledgement is checkpointed after the kill.
+        // The restart may have come between the end of a task and the kill of its group. Such a
+        // task is still here, because its acknowledgement is checkpointed after the kill.
         for task in self.tasks.keys_where(|_, task| task.has_ended()) {
             self.kill_group_if_broken(now, &task);
         }
@@ -145,7 +146,8 @@ impl Core {
             return self.shut_down_executor(now, key);
         }
         self.executors.update(key, |executor| executor.start_timeout(now, &self.config));
-        // The restart may have interrupted a resize, so repeat it. Queued tasks wait until the resize is done.
+        // The restart may have interrupted a resize, so repeat it. Queued tasks wait until the
+        // resize is done.
         self.resize_executor(key);
     }
 }

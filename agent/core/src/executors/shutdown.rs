@@ -10,13 +10,14 @@ use super::{Executor, ExecutorKey, ExecutorPhase};
 use crate::core::Core;
 use crate::tasks::{Failure, KillCause, Task, TaskKey};
 
-/// Time that an executor has to subscribe after an overload of the agent's port. TCP retransmits a dropped packet at
-/// growing intervals of up to 120 s, and the executor may pause for up to 15 s before it connects again.
+/// Time that an executor has to subscribe after an overload of the agent's port. TCP retransmits a
+/// dropped packet at growing intervals of up to 120 s, and the executor may pause for up to 15 s
+/// before it connects again.
 const OVERLOAD_GRACE: Duration = Duration::from_secs(150);
 
 impl Core {
-    /// Asks an executor to kill a task. If the task has not been delivered to the executor yet, the agent ends the task
-    /// itself.
+    /// Asks an executor to kill a task. If the task has not been delivered to the executor yet, the
+    /// agent ends the task itself.
     pub(crate) fn kill_in_executor(
         &mut self,
         now: Now,
@@ -63,8 +64,8 @@ impl Core {
         }
     }
 
-    /// Shuts executors down because their framework was removed or the agent is leaving. Their grace period is capped
-    /// at the agent's default, even if a shutdown is already in progress.
+    /// Shuts executors down because their framework was removed or the agent is leaving. Their
+    /// grace period is capped at the agent's default, even if a shutdown is already in progress.
     pub(crate) fn shut_down_executors(&mut self, now: Now, include: impl Fn(&ExecutorKey) -> bool) {
         for key in self.executors.keys().into_iter().filter(include) {
             self.shut_down_executor_within(now, &key, self.config.executor_shutdown_grace);
@@ -81,8 +82,8 @@ impl Core {
         self.executors.update(key, |executor| executor.limit_deadline(now.plus(grace)));
     }
 
-    /// Shuts an executor down if the agent is draining and the executor has no live tasks. The grace period is capped
-    /// at the drain's maximum, even if a shutdown is already in progress.
+    /// Shuts an executor down if the agent is draining and the executor has no live tasks. The
+    /// grace period is capped at the drain's maximum, even if a shutdown is already in progress.
     pub(crate) fn drain_executor_if_idle(&mut self, now: Now, key: &ExecutorKey) {
         if !self.drain.is_active() || !self.executors.get(key).is_some_and(Executor::is_idle) {
             return;
@@ -128,8 +129,9 @@ impl Core {
 
     pub(crate) fn executor_timeout(&mut self, now: Now, key: &ExecutorKey) {
         let Some(executor) = self.executors.get(key) else { return };
-        // Extend the deadline after an overload of the agent's port, which may have kept the executor from subscribing.
-        // Otherwise any task could get other frameworks' executors killed by flooding the port.
+        // Extend the deadline after an overload of the agent's port, which may have kept the
+        // executor from subscribing. Otherwise any task could get other frameworks' executors
+        // killed by flooding the port.
         if executor.must_subscribe()
             && let Some(due_ns) =
                 self.overloaded_at.map(|overloaded_at| overloaded_at.plus(OVERLOAD_GRACE))

@@ -24,8 +24,8 @@ impl Core {
         self.executors.update(key, |executor| executor.connect(stream, &mut self.output));
         let Some(executor) = self.executors.get(key) else { return };
         if executor.is_terminating() || self.departure.has_begun() {
-            // The executor is terminating, or the agent is leaving the cluster. Answer SUBSCRIBE with SHUTDOWN, but do
-            // not restart the executor's shutdown grace period.
+            // The executor is terminating, or the agent is leaving the cluster. Answer SUBSCRIBE
+            // with SHUTDOWN, but do not restart the executor's shutdown grace period.
             return self.send_event(key, event::Type::Shutdown, |_| {});
         }
         let is_first_since_start = executor.must_subscribe();
@@ -33,7 +33,8 @@ impl Core {
             self.executors.update(key, Executor::subscribe);
             self.persist_executor(key, Vec::new());
         }
-        // Executors expect SUBSCRIBED as the first event, so it must precede the acknowledgements of replayed updates.
+        // Executors expect SUBSCRIBED as the first event, so it must precede the acknowledgements
+        // of replayed updates.
         self.send_subscribed(key);
         if !self.replay_updates(now, key, subscribe.unacknowledged_updates) {
             let reason = "the executor must subscribe again with its remaining updates";
@@ -81,7 +82,8 @@ impl Core {
     /// Returns the tasks that can no longer be delivered to the executor:
     ///
     /// - tasks that were sent, have no status yet, and are missing from `received`;
-    /// - queued tasks whose secrets were lost in an agent restart, and the other tasks of their task groups.
+    /// - queued tasks whose secrets were lost in an agent restart, and the other tasks of their
+    ///   task groups.
     fn undeliverable_tasks(&self, key: &ExecutorKey, received: &BTreeSet<TaskId>) -> Vec<TaskKey> {
         let Some(executor) = self.executors.get(key) else { return Vec::new() };
         let unconfirmed = |task: &Task| !task.is_undelivered() && task.latest().is_none();
@@ -91,7 +93,8 @@ impl Core {
         lost.chain(self.queued_without_secrets(key)).collect()
     }
 
-    /// Returns the queued tasks whose secrets were lost in an agent restart, and the other tasks of their groups.
+    /// Returns the queued tasks whose secrets were lost in an agent restart, and the other tasks of
+    /// their groups.
     pub(super) fn queued_without_secrets(&self, key: &ExecutorKey) -> Vec<TaskKey> {
         let Some(executor) = self.executors.get(key) else { return Vec::new() };
         executor.queued_with_groups(key, |id| {
@@ -113,7 +116,8 @@ impl Core {
             tasks.extend(self.update_task(task, Task::deliver));
             self.record_task(task, &mut changes);
         }
-        // Checkpoint the delivery before sending the event, so that a restarted agent never delivers a task twice.
+        // Checkpoint the delivery before sending the event, so that a restarted agent never
+        // delivers a task twice.
         self.output.persist(changes);
         for task in &keys {
             self.publish_task(task);

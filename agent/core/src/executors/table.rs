@@ -10,7 +10,8 @@ use crate::invariants::Violation;
 use crate::tasks::{TaskKey, Tasks};
 use crate::timers::Timers;
 
-/// All live executors. Callers change an executor through [`Executors::update`], so its timer always matches its state.
+/// All live executors. Callers change an executor through [`Executors::update`], so its timer
+/// always matches its state.
 #[derive(Debug, Default)]
 pub(crate) struct Executors {
     by_key: BTreeMap<ExecutorKey, Executor>,

@@ -1,5 +1,5 @@
-//! Status updates from executors. The agent checkpoints an update, then acknowledges it to the executor and forwards
-//! it.
+//! Status updates from executors. The agent checkpoints an update, then acknowledges it to the
+//! executor and forwards it.
 
 use std::collections::BTreeMap;
 
@@ -18,19 +18,21 @@ use crate::role_shares::TopLevelRole;
 use crate::tasks::{KillCause, Task, TaskKey};
 use crate::updates::{UpdateOwner, limit_nesting};
 
-/// Maximum number of resent status updates that the agent acknowledges for one SUBSCRIBE call of an executor. A small
-/// update can cause an ACKNOWLEDGED event and a rewrite of the task's checkpoint record, which can be a thousand times
-/// larger. The limit also keeps these events from overflowing the executor's event queue.
+/// Maximum number of resent status updates that the agent acknowledges for one SUBSCRIBE call of an
+/// executor. A small update can cause an ACKNOWLEDGED event and a rewrite of the task's checkpoint
+/// record, which can be a thousand times larger. The limit also keeps these events from overflowing
+/// the executor's event queue.
 pub const REPLAYED_UPDATES_MAX: usize = 1000;
 
 impl Core {
-    /// Accepts a status update from an executor. Some updates are acknowledged without being forwarded: duplicates, and
-    /// updates of tasks that have ended, are unknown or belong to a removed framework.
+    /// Accepts a status update from an executor. Some updates are acknowledged without being
+    /// forwarded: duplicates, and updates of tasks that have ended, are unknown or belong to a
+    /// removed framework.
     ///
     /// # Errors
-    /// Fails if the framework or role has reached its memory limit for unacknowledged updates; the executor must then
-    /// resend the update later. A terminal update is always accepted, because the framework has no other way to learn
-    /// how the task ended.
+    /// Fails if the framework or role has reached its memory limit for unacknowledged updates; the
+    /// executor must then resend the update later. A terminal update is always accepted, because
+    /// the framework has no other way to learn how the task ended.
     pub(super) fn executor_update(
         &mut self,
         now: Now,
@@ -61,8 +63,9 @@ impl Core {
         Ok(())
     }
 
-    /// Checks a status against the memory limit for the framework's unacknowledged updates (its backlog), and returns
-    /// the status to store. If the status does not fit, a terminal status is shortened and any other status is refused.
+    /// Checks a status against the memory limit for the framework's unacknowledged updates (its
+    /// backlog), and returns the status to store. If the status does not fit, a terminal status is
+    /// shortened and any other status is refused.
     fn fit_into_backlog(
         &self,
         framework: &FrameworkId,
@@ -85,7 +88,8 @@ impl Core {
         Ok(v1::TaskStatus { message: Some(message), ..essential_status(&status) })
     }
 
-    /// Overwrites the fields that the agent is responsible for, and fills in the fields that the executor omitted.
+    /// Overwrites the fields that the agent is responsible for, and fills in the fields that the
+    /// executor omitted.
     fn complete_status(&self, now: Now, key: &TaskKey, status: &mut v1::TaskStatus) {
         let generated = self.status(now, key, status.state(), Source::Executor);
         status.source = generated.source;
@@ -101,7 +105,8 @@ impl Core {
         }
         reported.executor_pid = container.executor_pid;
         reported.image = container.image;
-        // An address on the cluster network carries the rights of its task's role, so only the agent may report it.
+        // An address on the cluster network carries the rights of its task's role, so only the
+        // agent may report it.
         let mut networks = reported.network_infos.iter().chain(&container.network_infos);
         if reported.network_infos.is_empty() || networks.any(|it| is_cluster_network(it.name())) {
             reported.network_infos = container.network_infos;
@@ -122,9 +127,10 @@ impl Core {
         }
     }
 
-    /// Handles the unacknowledged status updates that an executor resends in SUBSCRIBE. If `updates` contains a task's
-    /// latest status, the agent has already processed that update and the task's earlier updates. The agent
-    /// acknowledges these updates without processing them again, even if it no longer remembers their uuids.
+    /// Handles the unacknowledged status updates that an executor resends in SUBSCRIBE. If
+    /// `updates` contains a task's latest status, the agent has already processed that update and
+    /// the task's earlier updates. The agent acknowledges these updates without processing them
+    /// again, even if it no longer remembers their uuids.
     ///
     /// Returns `false` if updates are left over after [`REPLAYED_UPDATES_MAX`] acknowledgements.
     pub(super) fn replay_updates(
@@ -158,8 +164,8 @@ impl Core {
                 _ if super::validation::validate_update(&update.status, &key.1).is_err() => {
                     self.statistics.updates_invalid += 1;
                 }
-                // Ignore the error for a full backlog. The update stays unacknowledged, so the executor sends it again
-                // with its next SUBSCRIBE.
+                // Ignore the error for a full backlog. The update stays unacknowledged, so the
+                // executor sends it again with its next SUBSCRIBE.
                 _ => {
                     acknowledged +=
                         usize::from(self.executor_update(now, key, update.status).is_ok())
@@ -179,7 +185,8 @@ impl Core {
     }
 }
 
-/// Returns the id of the top-level container that `id` is nested in, or `id` itself if it has no parent.
+/// Returns the id of the top-level container that `id` is nested in, or `id` itself if it has no
+/// parent.
 fn root_container(id: &v1::ContainerId) -> &v1::ContainerId {
     std::iter::successors(Some(id), |id| id.parent.as_deref()).last().unwrap_or(id)
 }

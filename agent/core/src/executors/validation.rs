@@ -69,8 +69,9 @@ pub(super) fn validate_update(
     if status.source != Some(Source::Executor as i32) {
         return Err(InvalidCall::Source(executor.clone()));
     }
-    // Mesos refuses only TASK_STAGING from an executor. Mezzo also refuses TASK_UNREACHABLE and TASK_UNKNOWN. The
-    // operator API does not count the resources of tasks in these states, so an executor could hide a running task.
+    // Mesos refuses only TASK_STAGING from an executor. Mezzo also refuses TASK_UNREACHABLE and
+    // TASK_UNKNOWN. The operator API does not count the resources of tasks in these states, so an
+    // executor could hide a running task.
     let state = status.state();
     if matches!(state, TaskState::TaskStaging | TaskState::TaskUnreachable | TaskState::TaskUnknown)
     {

@@ -18,18 +18,21 @@ use crate::output::Output;
 use crate::role_shares::{RoleShares, TopLevelRole};
 use crate::tasks::Tasks;
 
-/// Maximum memory that the agent uses to store the descriptions of all tasks and executors. A typical task takes 5 KiB.
+/// Maximum memory that the agent uses to store the descriptions of all tasks and executors. A
+/// typical task takes 5 KiB.
 ///
-/// The limit is soft: a framework or principal that uses less than an equal share still gets memory (see
-/// `FrameworkBudget`).
+/// The limit is soft: a framework or principal that uses less than an equal share still gets memory
+/// (see `FrameworkBudget`).
 const ALL_BYTES_MAX: usize = 192 << 20;
-/// Maximum memory that the agent uses to store the descriptions of one framework's tasks and executors.
+/// Maximum memory that the agent uses to store the descriptions of one framework's tasks and
+/// executors.
 const FRAMEWORK_BYTES_MAX: usize = 96 << 20;
-/// Maximum number of tasks and executors on the agent, including ended tasks with unacknowledged updates. The limit
-/// bounds the size of the `Register` message, and the number of status updates that the agent resends after
-/// registering.
+/// Maximum number of tasks and executors on the agent, including ended tasks with unacknowledged
+/// updates. The limit bounds the size of the `Register` message, and the number of status updates
+/// that the agent resends after registering.
 ///
-/// One principal may use about half of what the other principals leave free; see [`Frameworks::check_principal_count`].
+/// One principal may use about half of what the other principals leave free; see
+/// [`Frameworks::check_principal_count`].
 const MEMBERS_MAX: usize = 16_000;
 
 #[derive(Debug)]
@@ -85,7 +88,8 @@ impl Frameworks {
         })
     }
 
-    /// Returns `precise` for a partition-aware framework, and `TASK_LOST` for any other or unknown framework.
+    /// Returns `precise` for a partition-aware framework, and `TASK_LOST` for any other or unknown
+    /// framework.
     pub(crate) fn lost_or(&self, id: &FrameworkId, precise: TaskState) -> TaskState {
         if self.has_capability(id, capability::Type::PartitionAware) {
             precise
@@ -94,8 +98,9 @@ impl Frameworks {
         }
     }
 
-    /// Checks that `info` keeps the user of a known framework. A framework cannot change its user, so another user means
-    /// another framework with the same id. That framework must not take over the sandboxes of existing tasks.
+    /// Checks that `info` keeps the user of a known framework. A framework cannot change its user,
+    /// so another user means another framework with the same id. That framework must not take over
+    /// the sandboxes of existing tasks.
     pub(crate) fn check_user(
         &self,
         id: &FrameworkId,
@@ -107,7 +112,8 @@ impl Frameworks {
         Err(AdmissionError::OtherUser(id.clone()))
     }
 
-    /// Adds a framework or replaces its description, unless that would change its user. Returns whether anything changed.
+    /// Adds a framework or replaces its description, unless that would change its user. Returns
+    /// whether anything changed.
     pub(crate) fn put(
         &mut self,
         id: &FrameworkId,
@@ -169,7 +175,8 @@ impl Frameworks {
         self.memory_by_role.release(id, role, bytes);
     }
 
-    /// Checks that new tasks of this size fit into the memory that the framework and the role may use.
+    /// Checks that new tasks of this size fit into the memory that the framework and the role may
+    /// use.
     pub(crate) fn check_memory(
         &self,
         id: &FrameworkId,
@@ -208,9 +215,10 @@ impl Frameworks {
         Err(AdmissionError::RoleCount { role: role.clone(), used, count })
     }
 
-    /// Checks that a principal may add `count` tasks and executors. The agent has `MEMBERS_MAX` slots, and each task or
-    /// executor takes one. The slots of the framework's principal, plus `count`, must not exceed the number of free
-    /// slots. One principal can therefore take only about half of the slots.
+    /// Checks that a principal may add `count` tasks and executors. The agent has `MEMBERS_MAX`
+    /// slots, and each task or executor takes one. The slots of the framework's principal, plus
+    /// `count`, must not exceed the number of free slots. One principal can therefore take only
+    /// about half of the slots.
     fn check_principal_count(
         &self,
         info: &v1::FrameworkInfo,
@@ -250,8 +258,8 @@ impl Frameworks {
         true
     }
 
-    /// Returns the `FrameworkInfo` to put into a task or executor record. A large `FrameworkInfo` is stored in a
-    /// separate record, which is added to `changes` unless it exists already.
+    /// Returns the `FrameworkInfo` to put into a task or executor record. A large `FrameworkInfo`
+    /// is stored in a separate record, which is added to `changes` unless it exists already.
     pub(crate) fn info_for_record(
         &self,
         id: &FrameworkId,

@@ -1,4 +1,5 @@
-//! Checks whether a changed configuration lets the agent keep its id. Tasks and offers depend on the registered configuration.
+//! Checks whether a changed configuration lets the agent keep its id. Tasks and offers depend on
+//! the registered configuration.
 //!
 //! The rules follow Mesos (`src/slave/compatibility.cpp`).
 
@@ -19,11 +20,13 @@ pub enum RecoverError {
          volumes, but stateful services must replace their nodes on it"
     )]
     Incompatible {
-        /// The changed field: `hostname`, `port`, `domain`, `resources`, `attributes`, or a named resource or attribute.
+        /// The changed field: `hostname`, `port`, `domain`, `resources`, `attributes`, or a named
+        /// resource or attribute.
         field: String,
         old_value: String,
         new_value: String,
-        /// An additional suggestion that is inserted into the error message. It is empty or ends with ", ".
+        /// An additional suggestion that is inserted into the error message. It is empty or ends
+        /// with ", ".
         other_fix: &'static str,
     },
     /// A checkpointed reservation or volume does not fit into the configured resources.
@@ -39,7 +42,8 @@ pub enum RecoverError {
     Record(ResourceError),
 }
 
-/// Applies checkpointed reservations and volumes to the configured resources, like Mesos' `applyCheckpointedResources`.
+/// Applies checkpointed reservations and volumes to the configured resources, like Mesos'
+/// `applyCheckpointedResources`.
 pub(crate) fn reapply(
     configured: &[v1::Resource],
     record: Option<&ResourcesRecord>,
@@ -51,8 +55,8 @@ pub(crate) fn reapply(
     let Some(record) = record else { return Ok(total) };
     let reserved = parse(&record.total)?.filter(Resource::is_made_by_operation);
     for checkpointed in reserved.iter() {
-        // The volume may already be part of the configured resources, because `--resources` in JSON can declare
-        // volumes.
+        // The volume may already be part of the configured resources, because `--resources` in JSON
+        // can declare volumes.
         if total.contains_resource(checkpointed) {
             continue;
         }
@@ -127,7 +131,8 @@ fn check_equal(before: &v1::AgentInfo, after: &v1::AgentInfo) -> Result<(), Reco
     check_same("attributes", attributes(before).to_string(), attributes(after).to_string())
 }
 
-/// Allows a new domain, new resources and new attributes. Existing values may grow, but must keep their type.
+/// Allows a new domain, new resources and new attributes. Existing values may grow, but must keep
+/// their type.
 fn check_additive(before: &v1::AgentInfo, after: &v1::AgentInfo) -> Result<(), RecoverError> {
     check_address(before, after)?;
     if before.domain.is_some() && before.domain != after.domain {
@@ -211,8 +216,9 @@ mod tests {
         }
     }
 
-    /// Checks the change from `before` to `after` under the policies `Equal` and `Additive`, in that order. For each
-    /// policy, returns the name of the rejected field, or `None` if the policy accepts the change.
+    /// Checks the change from `before` to `after` under the policies `Equal` and `Additive`, in
+    /// that order. For each policy, returns the name of the rejected field, or `None` if the policy
+    /// accepts the change.
     fn rejected_fields(before: &v1::AgentInfo, after: &v1::AgentInfo) -> [Option<String>; 2] {
         [ReconfigurationPolicy::Equal, ReconfigurationPolicy::Additive].map(|policy| {
             check(policy, before, after).err().map(|error| match error {
@@ -234,8 +240,8 @@ mod tests {
         assert_eq!(rejected_fields, [equal, additive].map(|field| field.map(str::to_owned)));
     }
 
-    /// Earlier releases did not limit the length of role names, so a checkpointed reservation may have a very long
-    /// role.
+    /// Earlier releases did not limit the length of role names, so a checkpointed reservation may
+    /// have a very long role.
     #[test]
     fn reservations_for_long_roles_are_kept() {
         let configured = Resources::parse("disk:100", "*").expect("valid");

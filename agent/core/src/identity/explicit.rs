@@ -1,6 +1,8 @@
-//! Separates the resources and attributes that flags set from those that the machine or a plugin reports.
+//! Separates the resources and attributes that flags set from those that the machine or a plugin
+//! reports.
 //!
-//! The reconfiguration policy guards against mistakes in flags. A reported value is a fact, and may always change.
+//! The reconfiguration policy guards against mistakes in flags. A reported value is a fact, and may
+//! always change.
 
 use std::collections::BTreeSet;
 
@@ -23,8 +25,9 @@ pub fn property_names(resources: &[v1::Resource], attributes: &[v1::Attribute]) 
     }
 }
 
-/// Reduces the recorded and the current description to the parts that the policy governs: the resources and attributes
-/// that a flag sets now or has set before. For a record of an earlier release, only the current flags are known.
+/// Reduces the recorded and the current description to the parts that the policy governs: the
+/// resources and attributes that a flag sets now or has set before. For a record of an earlier
+/// release, only the current flags are known.
 pub(super) fn governed(record: &AgentIdentity, config: &Config) -> [v1::AgentInfo; 2] {
     let mut infos = [record.info.clone().unwrap_or_default(), config.info.clone()];
     let mut names = config.explicit.clone();
@@ -49,9 +52,9 @@ pub(super) fn governed(record: &AgentIdentity, config: &Config) -> [v1::AgentInf
 
 /// Returns the explicit names for the record that replaces `record`.
 ///
-/// A resource still counts as detected while `--resources` repeats its last detected amount. An operator sets that amount
-/// to release reservations that no longer fit, and must be able to remove it afterwards. Any amount in the record of an
-/// earlier release may have been detected.
+/// A resource still counts as detected while `--resources` repeats its last detected amount. An
+/// operator sets that amount to release reservations that no longer fit, and must be able to remove
+/// it afterwards. Any amount in the record of an earlier release may have been detected.
 pub(super) fn to_record(record: &AgentIdentity, config: &Config) -> PropertyNames {
     let mut names = config.explicit.clone();
     let Some(info) = &record.info else { return names };

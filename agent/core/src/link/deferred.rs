@@ -1,14 +1,15 @@
 //! [`DeferredMessages`]: the messages from the master that wait while an operation creates volumes.
 //!
-//! Operations are applied one at a time, in the master's order. Another message overtakes the waiting messages, unless:
+//! Operations are applied one at a time, in the master's order. Another message overtakes the
+//! waiting messages, unless:
 //!
 //! - its framework has a waiting message, because the order of each framework's messages is kept;
 //! - it or a waiting message concerns the whole agent, as a drain does;
 //! - it is a launch that uses the reservations or volumes of a role for which an operation waits;
 //! - it is a launch that needs resources that a waiting operation releases (see [`Headroom`]).
 //!
-//! The operation that is creating volumes counts as waiting. These conditions are checked with running totals, so the
-//! cost of the check does not depend on the length of the queue.
+//! The operation that is creating volumes counts as waiting. These conditions are checked with
+//! running totals, so the cost of the check does not depend on the length of the queue.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,16 +24,18 @@ use super::headroom::Headroom;
 use super::position_of;
 use crate::tasks::TaskKey;
 
-/// Maximum memory of the waiting messages, enough for the largest ACCEPT. Beyond this limit, the agent fails the CREATE
-/// that they wait for.
+/// Maximum memory of the waiting messages, enough for the largest ACCEPT. Beyond this limit, the
+/// agent fails the CREATE that they wait for.
 const DEFERRED_BYTES_MAX: usize = 128 << 20;
-/// Bytes added to the size of a message for each task that it launches, and at least once. This way the memory limit
-/// also bounds the number of status updates that the waiting messages cause at once.
+/// Bytes added to the size of a message for each task that it launches, and at least once. This way
+/// the memory limit also bounds the number of status updates that the waiting messages cause at
+/// once.
 const OVERHEAD_BYTES: usize = 2 << 10;
 
 #[derive(Debug)]
 struct Entry {
-    /// A decoded message would take more memory, and would keep the connection's whole receive buffer allocated.
+    /// A decoded message would take more memory, and would keep the connection's whole receive
+    /// buffer allocated.
     encoded: Vec<u8>,
     dependencies: Dependencies,
     /// The amount that counts towards [`DEFERRED_BYTES_MAX`].
@@ -48,10 +51,11 @@ pub(super) struct DeferredMessages {
     next_number: u64,
     /// The task and the number of each kill in `queue`.
     kills: BTreeSet<(TaskKey, u64)>,
-    /// The dependencies of the message that is being handled. That message counts as waiting until the next call of
-    /// [`Self::pop`].
+    /// The dependencies of the message that is being handled. That message counts as waiting until
+    /// the next call of [`Self::pop`].
     current: Option<Dependencies>,
-    /// Number of messages for each framework. The key `None` counts the messages that concern the whole agent.
+    /// Number of messages for each framework. The key `None` counts the messages that concern the
+    /// whole agent.
     frameworks: Budget<Option<FrameworkId>>,
     /// Number of operations that change the reservations or volumes of each role.
     roles: Budget<String>,
@@ -68,13 +72,14 @@ impl DeferredMessages {
         self.bytes > DEFERRED_BYTES_MAX
     }
 
-    /// Returns the term and sequence number that the master gave to the most recently queued launch or operation.
+    /// Returns the term and sequence number that the master gave to the most recently queued launch
+    /// or operation.
     pub(super) fn last_position(&self) -> LaunchPosition {
         self.last_position
     }
 
-    /// Returns whether a message may be handled before the waiting messages. If so, the caller must handle it. `used`
-    /// returns the plain resources of live tasks and executors.
+    /// Returns whether a message may be handled before the waiting messages. If so, the caller must
+    /// handle it. `used` returns the plain resources of live tasks and executors.
     pub(super) fn try_overtake(
         &mut self,
         dependencies: &Dependencies,

@@ -1,4 +1,5 @@
-//! [`Dependencies`]: the parts of the agent's state that a message from the master reads or changes.
+//! [`Dependencies`]: the parts of the agent's state that a message from the master reads or
+//! changes.
 
 use std::collections::BTreeSet;
 
@@ -11,15 +12,16 @@ use prost::Message as _;
 
 #[derive(Debug)]
 pub(super) struct Dependencies {
-    /// The framework that the message concerns, or `None` if the message concerns the whole agent. The id is empty for
-    /// an operator's operation.
+    /// The framework that the message concerns, or `None` if the message concerns the whole agent.
+    /// The id is empty for an operator's operation.
     pub(super) framework: Option<FrameworkId>,
     /// Roles of the dynamic reservations and volumes that a launch uses or an operation changes.
     pub(super) roles: BTreeSet<String>,
     pub(super) usage: ResourceUse,
 }
 
-/// The use that a message makes of *plain* resources, which are not dynamically reserved, volumes or revocable.
+/// The use that a message makes of *plain* resources, which are not dynamically reserved, volumes
+/// or revocable.
 #[derive(Debug)]
 pub(super) enum ResourceUse {
     None,
@@ -28,7 +30,8 @@ pub(super) enum ResourceUse {
 }
 
 impl Dependencies {
-    /// Returns the dependencies of a message. Ignores invalid tasks and operations, which never use any resources.
+    /// Returns the dependencies of a message. Ignores invalid tasks and operations, which never use
+    /// any resources.
     pub(super) fn of(message: &MasterToAgent) -> Self {
         let id = |id: &str| Some(FrameworkId::from(id));
         let id_in = |info: Option<&v1::FrameworkInfo>| info?.id.as_ref().map(FrameworkId::from);

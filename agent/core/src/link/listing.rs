@@ -1,10 +1,12 @@
 //! The lists of tasks, executors, operations and frameworks in a registration.
 //!
-//! The master rejects a registration that exceeds its size limits, which would lock the agent out of the cluster.
-//! Frameworks control most of the content, so the agent enforces these limits itself.
+//! The master rejects a registration that exceeds its size limits, which would lock the agent out
+//! of the cluster. Frameworks control most of the content, so the agent enforces these limits
+//! itself.
 //!
-//! If the full lists are too large, every entry starts at minimal detail and gets more detail while the limits allow
-//! it. Small entries get their detail first, so a framework with large entries affects only itself.
+//! If the full lists are too large, every entry starts at minimal detail and gets more detail while
+//! the limits allow it. Small entries get their detail first, so a framework with large entries
+//! affects only itself.
 
 mod entry;
 mod size;
@@ -15,17 +17,17 @@ use self::entry::Detail;
 pub(super) use self::entry::Entry;
 use self::size::Size;
 
-/// Maximum size of the lists in a `Register` message when their entries have medium detail ([`Detail::Brief`]). Entries
-/// that do not fit stay at [`Detail::Minimal`]. Minimal entries always fit, because their size and the number of tasks
-/// are limited.
+/// Maximum size of the lists in a `Register` message when their entries have medium detail
+/// ([`Detail::Brief`]). Entries that do not fit stay at [`Detail::Minimal`]. Minimal entries always
+/// fit, because their size and the number of tasks are limited.
 const BRIEF_BYTES_MAX: usize = 32 << 20;
-/// Maximum number of bytes by which `Detail::Full` entries may enlarge the lists in a `Register` message. The master
-/// accepts messages of up to 64 MiB. This limit and `BRIEF_BYTES_MAX` add up to 48 MiB, which leaves 16 MiB for the
-/// agent's own resources.
+/// Maximum number of bytes by which `Detail::Full` entries may enlarge the lists in a `Register`
+/// message. The master accepts messages of up to 64 MiB. This limit and `BRIEF_BYTES_MAX` add up to
+/// 48 MiB, which leaves 16 MiB for the agent's own resources.
 const FULL_BYTES_MAX: usize = 16 << 20;
 
-/// Returns a `Register` message in which only the lists of tasks, executors, operations and frameworks are filled in.
-/// Shortens `entries` as needed to stay within the master's limits.
+/// Returns a `Register` message in which only the lists of tasks, executors, operations and
+/// frameworks are filled in. Shortens `entries` as needed to stay within the master's limits.
 pub(super) fn build_lists(entries: &[Entry<'_>]) -> Register {
     let (full, size) = build_and_measure(entries, Detail::Full, FULL_BYTES_MAX);
     if size.is_some_and(|size| size.dominant_share(FULL_BYTES_MAX) <= 1.0) {
@@ -42,8 +44,8 @@ pub(super) fn build_lists(entries: &[Entry<'_>]) -> Register {
     register
 }
 
-/// Builds a `Register` message that lists all `entries` at the level `detail`, and measures it. The size is `None` if
-/// the lists exceed `bytes_max` or the master would reject them.
+/// Builds a `Register` message that lists all `entries` at the level `detail`, and measures it. The
+/// size is `None` if the lists exceed `bytes_max` or the master would reject them.
 fn build_and_measure(
     entries: &[Entry<'_>],
     detail: Detail,
@@ -70,8 +72,8 @@ impl<'a> Selection<'a> {
         Selection { entries, chosen, total }
     }
 
-    /// Raises as many entries as possible to the level of detail `detail`, smallest entries first. The registration
-    /// stays within `bytes_max` and the master's other limits.
+    /// Raises as many entries as possible to the level of detail `detail`, smallest entries first.
+    /// The registration stays within `bytes_max` and the master's other limits.
     fn raise(&mut self, detail: Detail, bytes_max: usize) {
         let candidate = |(index, entry)| Some((index, size_of_entry(entry, detail)?));
         let mut candidates: Vec<_> =

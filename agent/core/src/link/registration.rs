@@ -10,11 +10,12 @@ use crate::core::Core;
 use crate::input::LinkId;
 
 impl Core {
-    /// Sends `Register` unless it was already sent on this connection. Does nothing while volumes are being created, or
-    /// while an agent without an id is still destroying the containers of an earlier agent on this host.
+    /// Sends `Register` unless it was already sent on this connection. Does nothing while volumes
+    /// are being created, or while an agent without an id is still destroying the containers of an
+    /// earlier agent on this host.
     pub(crate) fn register_if_ready(&mut self) {
-        // A new agent offers all resources of its host, so it registers only after the previous agent's containers are
-        // destroyed.
+        // A new agent offers all resources of its host, so it registers only after the previous
+        // agent's containers are destroyed.
         let awaits_orphans = self.identity.id().is_none() && !self.orphans.is_empty();
         if awaits_orphans || self.operations.is_creating_volumes() {
             return;
@@ -24,9 +25,9 @@ impl Core {
         self.send_register(id, digest);
     }
 
-    /// Returns a hash of the task ids and frameworks, which `Register` can carry instead of the task list. Returns
-    /// `None` if a task has ended or its framework was removed, because only the full list can tell the master about
-    /// that.
+    /// Returns a hash of the task ids and frameworks, which `Register` can carry instead of the
+    /// task list. Returns `None` if a task has ended or its framework was removed, because only the
+    /// full list can tell the master about that.
     fn task_digest(&self) -> Option<TaskDigest> {
         if self.tasks.iter().any(|(_, task)| task.has_ended() || task.is_abandoned()) {
             return None;
@@ -35,11 +36,12 @@ impl Core {
         Some(TaskDigest::new(self.frameworks.infos(), tasks))
     }
 
-    /// Sends `Register`. If `digest` (a hash of the task ids and frameworks) is given, it replaces the lists of tasks
-    /// and frameworks.
+    /// Sends `Register`. If `digest` (a hash of the task ids and frameworks) is given, it replaces
+    /// the lists of tasks and frameworks.
     fn send_register(&mut self, id: LinkId, digest: Option<TaskDigest>) {
-        // Discard the unreported executor exits, because this registration already omits those executors. The master
-        // could mistake a later report for the exit of a new executor with the same id.
+        // Discard the unreported executor exits, because this registration already omits those
+        // executors. The master could mistake a later report for the exit of a new executor with
+        // the same id.
         self.link.take_held_exits();
         let mut all_operations = self.operations.list();
         all_operations.extend(self.resizes.list());
@@ -79,8 +81,8 @@ impl Core {
         self.output.send(id, agent_to_master::Message::Register(Box::new(register)));
     }
 
-    /// Sends the full task list. The master requests it if the hash of the tasks in `Register` was not sufficient. The
-    /// request can arrive before or after the master confirms the registration.
+    /// Sends the full task list. The master requests it if the hash of the tasks in `Register` was
+    /// not sufficient. The request can arrive before or after the master confirms the registration.
     pub(super) fn list_tasks(&mut self, now: Now, id: LinkId, request: ListTasks) {
         if self.link.registered_id().is_some() {
             let tasks = self.tasks.iter().filter(|(_, task)| !task.is_abandoned());
@@ -102,8 +104,8 @@ impl Core {
         if stays_registered {
             self.identity.confirm(&message, &mut self.output);
         }
-        // Registering cancels any drain of this agent. If the agent should keep draining, the master sends `Drain`
-        // again right after this `Registered` message.
+        // Registering cancels any drain of this agent. If the agent should keep draining, the
+        // master sends `Drain` again right after this `Registered` message.
         self.drain.stop(&mut self.output);
         self.link.confirm_registration(now, message, &mut self.output);
         self.statistics.registrations += 1;

@@ -13,15 +13,16 @@ use crate::operations::Operations;
 use crate::output::Output;
 use crate::tasks::TaskKey;
 
-/// Time that a master has to confirm a registration. That normally takes milliseconds. A master that misses this
-/// deadline is probably hung or partitioned, so the agent reconnects to find a working master.
+/// Time that a master has to confirm a registration. That normally takes milliseconds. A master
+/// that misses this deadline is probably hung or partitioned, so the agent reconnects to find a
+/// working master.
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub(crate) struct Link {
     connection: Option<Connection>,
-    /// True if the master of the last registration announced that it accepts a hash of the tasks instead of the task
-    /// list. This flag is not checkpointed.
+    /// True if the master of the last registration announced that it accepts a hash of the tasks
+    /// instead of the task list. This flag is not checkpointed.
     takes_digests: bool,
 }
 
@@ -37,12 +38,13 @@ struct Connection {
     timeout: Duration,
     /// Monotonic time at which the latest message from the master arrived.
     last_message_ns: u64,
-    /// Monotonic time of the next check whether the master has been silent for too long. An incoming message updates
-    /// only `last_message_ns`, not this time.
+    /// Monotonic time of the next check whether the master has been silent for too long. An
+    /// incoming message updates only `last_message_ns`, not this time.
     due_ns: Option<u64>,
     deferred: DeferredMessages,
-    /// Executor exits to report once the master has confirmed the registration. The agent starts no new executors
-    /// until then, so the list cannot grow beyond the number of executors that were already running.
+    /// Executor exits to report once the master has confirmed the registration. The agent starts no
+    /// new executors until then, so the list cannot grow beyond the number of executors that were
+    /// already running.
     held_exits: Vec<ExecutorExited>,
 }
 
@@ -92,8 +94,8 @@ impl Link {
         }
     }
 
-    /// Marks `Register` as sent, and returns the connection to send it on. Returns `None` if there is no connection, or
-    /// if `Register` was already sent on it.
+    /// Marks `Register` as sent, and returns the connection to send it on. Returns `None` if there
+    /// is no connection, or if `Register` was already sent on it.
     pub(super) fn begin_registration(&mut self) -> Option<LinkId> {
         let connection = self.connection.as_mut().filter(|connection| !connection.register_sent)?;
         connection.register_sent = true;
@@ -117,7 +119,8 @@ impl Link {
         output.view(ViewChange::TokenKey(message.token_key));
     }
 
-    /// Keeps an executor's exit until the master confirms the registration. Drops it if there is no connection.
+    /// Keeps an executor's exit until the master confirms the registration. Drops it if there is no
+    /// connection.
     pub(crate) fn hold_exit(&mut self, exited: ExecutorExited) {
         if let Some(connection) = &mut self.connection {
             connection.held_exits.push(exited);
@@ -160,8 +163,8 @@ impl Link {
         self.connection.as_ref()?.due_ns
     }
 
-    /// Returns the link and its timeout if no message arrived from the master within that timeout. Otherwise schedules
-    /// the next check.
+    /// Returns the link and its timeout if no message arrived from the master within that timeout.
+    /// Otherwise schedules the next check.
     pub(super) fn check_silence(&mut self, now: Now) -> Option<(LinkId, Duration)> {
         let connection = self.connection.as_mut()?;
         let due_ns = Now { mono_ns: connection.last_message_ns, ..now }.plus(connection.timeout);

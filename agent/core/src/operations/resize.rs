@@ -1,6 +1,7 @@
 //! Resizes of running tasks.
 //!
-//! 1. Store the request as an operation without a status. A reboot ends the task, so this write needs no sync.
+//! 1. Store the request as an operation without a status. A reboot ends the task, so this write
+//!    needs no sync.
 //! 2. Ask the containerizer for the new size. Recovery repeats this step.
 //! 3. Sync the result, the task's new description and its status update in a single write.
 
@@ -130,7 +131,8 @@ impl Core {
         self.publish_task(key);
     }
 
-    /// Gives the task its new size, and queues a status update. Returns the changes for the next checkpoint write.
+    /// Gives the task its new size, and queues a status update. Returns the changes for the next
+    /// checkpoint write.
     fn record_size(&mut self, now: Now, key: &TaskKey, size: v1::TaskSize) -> Vec<Change> {
         let Some(task) = self.tasks.get(key) else { return Vec::new() };
         let (info, container) = (resized(task.info(), &size), task.container().cloned());
@@ -171,7 +173,8 @@ impl Core {
             &self.identity,
             &mut self.output,
         );
-        // Send the result ahead of the task's update, so that a framework can resize again as soon as it sees that update.
+        // Send the result ahead of the task's update, so that a framework can resize again as soon
+        // as it sees that update.
         self.operations.forward(self.link.registered_id(), &mut self.output);
     }
 }

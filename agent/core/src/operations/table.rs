@@ -1,4 +1,5 @@
-//! [`Operations`]: the agent's total resources, and the operations whose results are not acknowledged yet.
+//! [`Operations`]: the agent's total resources, and the operations whose results are not
+//! acknowledged yet.
 
 mod recovery;
 
@@ -59,7 +60,8 @@ struct Operation {
 #[derive(Clone, Debug)]
 struct PendingOperationUpdate {
     update: Box<OperationUpdate>,
-    /// Number of the checkpoint write that stores the update. The update is sent only after that write is durable.
+    /// Number of the checkpoint write that stores the update. The update is sent only after that
+    /// write is durable.
     after: Position,
 }
 
@@ -82,14 +84,15 @@ impl Operations {
         &self.total
     }
 
-    /// Returns the agent's total resources, including reservations and volumes, for the `Register` message. Returns an
-    /// empty list if they equal the configured resources.
+    /// Returns the agent's total resources, including reservations and volumes, for the `Register`
+    /// message. Returns an empty list if they equal the configured resources.
     pub(crate) fn total_if_changed(&self) -> Vec<v1::Resource> {
         let configured = Resources::from_proto(&self.configured).unwrap_or_default();
         if self.total == configured { Vec::new() } else { self.total.to_proto() }
     }
 
-    /// Returns the dynamic reservations and persistent volumes among `resources` that the agent does not have.
+    /// Returns the dynamic reservations and persistent volumes among `resources` that the agent
+    /// does not have.
     pub(crate) fn unknown_resources(&self, resources: &Resources) -> Option<Resources> {
         let created_by_operations = resources.unallocated().filter(Resource::is_made_by_operation);
         let unknown =
@@ -127,8 +130,8 @@ impl Operations {
         self.creating.take_if(|(request, _)| request.uuid == uuid)
     }
 
-    /// Checkpoints the result of an operation and queues its update. For a successful operation, `validated` is
-    /// set, and its total replaces the agent's resources.
+    /// Checkpoints the result of an operation and queues its update. For a successful operation,
+    /// `validated` is set, and its total replaces the agent's resources.
     pub(super) fn complete(
         &mut self,
         now: Now,
@@ -181,8 +184,8 @@ impl Operations {
         self.by_uuid.insert(operation.request.uuid, operation);
     }
 
-    /// Queues an operation's status update for sending. Returns `false` if the status has no valid uuid, or if the
-    /// operation has another update already.
+    /// Queues an operation's status update for sending. Returns `false` if the status has no valid
+    /// uuid, or if the operation has another update already.
     fn enqueue(
         &mut self,
         now: Now,
@@ -203,7 +206,8 @@ impl Operations {
         self.updates.push(now, request.uuid, Update { uuid, terminal: true, body }).is_ok()
     }
 
-    /// Forgets an operation once its status update is acknowledged. Returns `None` if the uuid does not match.
+    /// Forgets an operation once its status update is acknowledged. Returns `None` if the uuid does
+    /// not match.
     pub(super) fn acknowledge(
         &mut self,
         now: Now,
@@ -237,7 +241,8 @@ impl Operations {
         self.updates.poll_timeout()
     }
 
-    /// Sends operation status updates to the master when they are due, either for the first time or as a retry.
+    /// Sends operation status updates to the master when they are due, either for the first time or
+    /// as a retry.
     pub(crate) fn forward(&mut self, link: Option<LinkId>, output: &mut Output) {
         while let Some(StreamEffect::Send { update, .. }) = self.updates.poll_effect() {
             let Some(link) = link else { continue };

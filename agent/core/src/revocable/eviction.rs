@@ -1,7 +1,7 @@
 //! Connects [`Lending`](super::Lending) to tasks and executors.
 //!
-//! An eviction is checkpointed as the container's limitation. It thus decides the terminal status of the container's
-//! tasks, and a restarted agent completes it.
+//! An eviction is checkpointed as the container's limitation. It thus decides the terminal status
+//! of the container's tasks, and a restarted agent completes it.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -121,15 +121,16 @@ impl Core {
         self.stop_owner(now, id, self.config.lending.eviction_grace);
     }
 
-    /// Returns the terminal status of a task whose container is being evicted, or stopped for its disk usage.
+    /// Returns the terminal status of a task whose container is being evicted, or stopped for its
+    /// disk usage.
     pub(crate) fn evicted_status(&self, now: Now, key: &TaskKey) -> Option<v1::TaskStatus> {
         let limitation = self.containers.limitation(self.tasks.get(key)?.container()?)?;
         matches!(limitation.reason, Reason::ContainerPreempted | Reason::ContainerLimitationDisk)
             .then(|| self.limitation_status(now, key, limitation))
     }
 
-    /// Checks that a launch in an executor fits into the pool. An eviction ends the whole executor, so its tasks must
-    /// be all revocable or all regular.
+    /// Checks that a launch in an executor fits into the pool. An eviction ends the whole executor,
+    /// so its tasks must be all revocable or all regular.
     pub(crate) fn admit_to_executor(
         &mut self,
         now: Now,
@@ -160,7 +161,8 @@ impl Core {
             .admit(now, &lists.map(|list| Resources::from_proto(list).unwrap_or_default()).sum())
     }
 
-    /// Enters the containers of this boot into the ledger, oldest first. This runs before the tasks are recovered.
+    /// Enters the containers of this boot into the ledger, oldest first. This runs before the tasks
+    /// are recovered.
     pub(crate) fn recover_lending(
         &mut self,
         now: Now,

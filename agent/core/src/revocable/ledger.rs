@@ -1,4 +1,5 @@
-//! [`Ledger`]: the requests and the recent CPU use of the containers that run or are about to start.
+//! [`Ledger`]: the requests and the recent CPU use of the containers that run or are about to
+//! start.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
@@ -15,7 +16,8 @@ use crate::config::Lend;
 /// Number of samples over which the peak CPU use is taken: one minute.
 const HISTORY: usize = 60;
 
-/// Percentage of the CPUs that `--lend unused` fills. The rest absorbs bursts of regular containers.
+/// Percentage of the CPUs that `--lend unused` fills. The rest absorbs bursts of regular
+/// containers.
 const FILL_PERCENT: i64 = 90;
 
 /// An amount of the two resources that can be lent. Subtraction stops at zero.
@@ -69,7 +71,8 @@ impl fmt::Display for Amount {
     }
 }
 
-/// The resources of a container. A container may combine revocable CPUs with regular memory, or the reverse.
+/// The resources of a container. A container may combine revocable CPUs with regular memory, or the
+/// reverse.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Request {
     pub(super) regular: Amount,
@@ -114,7 +117,8 @@ struct Entry {
     sample: Option<CpuSample>,
     /// Thousandths of CPUs used in each recent interval, newest first.
     history: VecDeque<i64>,
-    /// Number of intervals for which the container still counts with its request instead of its use.
+    /// Number of intervals for which the container still counts with its request instead of its
+    /// use.
     unproven: usize,
 }
 
@@ -144,8 +148,9 @@ impl Ledger {
         !request.regular.fits(before.regular) || !request.borrowed.fits(before.borrowed)
     }
 
-    /// Adds a container that has run for `age_secs` under the agent's previous process. If all recovered containers
-    /// counted as new, the pool would shrink, and every restart would evict the borrowers.
+    /// Adds a container that has run for `age_secs` under the agent's previous process. If all
+    /// recovered containers counted as new, the pool would shrink, and every restart would evict
+    /// the borrowers.
     pub(super) fn recover(&mut self, id: &ContainerId, request: Request, age_secs: u64) {
         self.set(id, request);
         if let Some(entry) = self.entries.get_mut(id) {
@@ -175,8 +180,8 @@ impl Ledger {
             .sum()
     }
 
-    /// Returns the amount that the agent can lend, including the borrowed part. Memory is never oversubscribed, because
-    /// an eviction can come too late.
+    /// Returns the amount that the agent can lend, including the borrowed part. Memory is never
+    /// oversubscribed, because an eviction can come too late.
     pub(super) fn pool(&self) -> Amount {
         let unallocated =
             self.total - self.entries.values().map(|entry| entry.request.regular).sum();
@@ -226,7 +231,8 @@ impl Ledger {
         victims
     }
 
-    /// Marks a container as evicted, with its tasks if it is a pod. Returns the amount that they will return.
+    /// Marks a container as evicted, with its tasks if it is a pod. Returns the amount that they
+    /// will return.
     pub(super) fn mark_evicted(&mut self, id: &ContainerId) -> Amount {
         self.last_eviction += 1;
         let family = self

@@ -1,8 +1,8 @@
 //! [`Qos`]: finds out by experiment whether borrowers delay regular containers.
 //!
-//! A container's *delay* is the time that it waited for a CPU, divided by the time that it ran. A high delay alone
-//! proves nothing, because processes outside Mezzo cause delays too. So the agent throttles all borrowers for one
-//! interval, and evicts only if that repeatedly halves the delay.
+//! A container's *delay* is the time that it waited for a CPU, divided by the time that it ran. A
+//! high delay alone proves nothing, because processes outside Mezzo cause delays too. So the agent
+//! throttles all borrowers for one interval, and evicts only if that repeatedly halves the delay.
 
 use std::time::Duration;
 

@@ -10,8 +10,8 @@ use crate::core::Core;
 use crate::effect::Change;
 
 impl Core {
-    /// Handles the start of a command task's container. `changes` are written to the checkpoint in the same write as
-    /// the task's new state.
+    /// Handles the start of a command task's container. `changes` are written to the checkpoint in
+    /// the same write as the task's new state.
     pub(crate) fn command_started(
         &mut self,
         now: Now,
@@ -25,8 +25,8 @@ impl Core {
         let killed = task.is_being_killed();
         self.update_task(key, |task| task.start_command(now, pid));
         if killed {
-            // The task was killed during its launch, and its container is already being destroyed. Do not report
-            // TASK_RUNNING.
+            // The task was killed during its launch, and its container is already being destroyed.
+            // Do not report TASK_RUNNING.
             self.persist_task(key, changes);
             return self.publish_task(key);
         }
@@ -83,8 +83,8 @@ impl Core {
         }
     }
 
-    /// Sends the postponed report of a health check or `TaskInfo.check`, if any. A report is postponed when the task
-    /// has too many unacknowledged status updates.
+    /// Sends the postponed report of a health check or `TaskInfo.check`, if any. A report is
+    /// postponed when the task has too many unacknowledged status updates.
     pub(crate) fn report_postponed_check(&mut self, now: Now, key: &TaskKey) {
         if let Some(kind) = self.update_task(key, Task::take_postponed_check).flatten() {
             self.report_check(now, key, kind, None);

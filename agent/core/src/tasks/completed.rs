@@ -17,7 +17,8 @@ impl Core {
         let task = self.tasks.get(key)?;
         let mut statuses = task.statuses().to_vec();
         if !task.has_ended() {
-            // Only two events complete a task without a terminal update. Record the status that the master generates.
+            // Only two events complete a task without a terminal update. Record the status that the
+            // master generates.
             let failure = if task.is_abandoned() {
                 Failure::killed(
                     Reason::FrameworkRemoved,
@@ -37,8 +38,8 @@ impl Core {
         })
     }
 
-    /// Returns up to `count` completed tasks, newest first. For the master, the tasks of a removed framework are
-    /// completed even while they shut down.
+    /// Returns up to `count` completed tasks, newest first. For the master, the tasks of a removed
+    /// framework are completed even while they shut down.
     pub(crate) fn list_completed(&self, now: Now, count: usize) -> Vec<CompletedTask> {
         let abandoned = self.tasks.iter().filter(|(_, task)| task.is_abandoned());
         let mut bytes = 0;
@@ -59,8 +60,8 @@ impl Core {
     }
 }
 
-/// Returns the part of a task's description that task lists show. Command lines and their variables are often large or
-/// confidential, so they do not stay on disk.
+/// Returns the part of a task's description that task lists show. Command lines and their variables
+/// are often large or confidential, so they do not stay on disk.
 fn description(task: &Task) -> v1::TaskInfo {
     let v1::TaskInfo { command, executor, .. } = task.spec().identification();
     let mut info = v1::TaskInfo { command, executor, data: None, ..task.info().clone() };
@@ -68,8 +69,8 @@ fn description(task: &Task) -> v1::TaskInfo {
     if memory_of(&info) <= INLINE_BYTES_MAX { info } else { summary::of_task(&info) }
 }
 
-/// Removes the fields of checks and containers that can hold passwords as plain text. The values of `Secret` messages
-/// were already removed when the task arrived.
+/// Removes the fields of checks and containers that can hold passwords as plain text. The values of
+/// `Secret` messages were already removed when the task arrived.
 #[expect(deprecated, reason = "frameworks can still set an image's `credential`")]
 fn remove_confidential(info: &mut v1::TaskInfo) {
     info.check = None;

@@ -17,8 +17,8 @@ enum Exit {
 }
 
 impl Exit {
-    /// Decodes a status of `wait(2)` on Linux: bits 0 to 6 are the signal, bit 7 marks a core dump, and bits 8 to 15 are the exit
-    /// code.
+    /// Decodes a status of `wait(2)` on Linux: bits 0 to 6 are the signal, bit 7 marks a core dump,
+    /// and bits 8 to 15 are the exit code.
     fn from_wait_status(status: i32) -> Exit {
         let signal = status & 0x7f;
         if signal == 0 {
@@ -58,8 +58,8 @@ impl Core {
         let container = self.tasks.get(key).and_then(Task::container);
         let limitation = container.and_then(|id| self.containers.limitation(id));
         let mut status = match limitation {
-            // If the container exceeded a resource limit, report that as the cause of the exit, even if the task was
-            // also being killed.
+            // If the container exceeded a resource limit, report that as the cause of the exit,
+            // even if the task was also being killed.
             Some(limitation) => self.limitation_status(now, key, limitation),
             None => self.exit_status(now, key, exit),
         };

@@ -38,7 +38,8 @@ impl Core {
         self.send_status_once(&key, status, Position::NONE);
     }
 
-    /// Kills a task; `grace` overrides its kill policy. Repeating the kill of a command can only shorten the grace period.
+    /// Kills a task; `grace` overrides its kill policy. Repeating the kill of a command can only
+    /// shorten the grace period.
     pub(crate) fn kill_task(
         &mut self,
         now: Now,
@@ -62,8 +63,8 @@ impl Core {
         self.update_task(key, |task| task.begin_kill(now, grace, cause));
         let Some(task) = self.tasks.get(key) else { return };
         if !task.is_running() {
-            // The command has not started, so there is no process to signal. Abort the launch by destroying the
-            // container.
+            // The command has not started, so there is no process to signal. Abort the launch by
+            // destroying the container.
             self.persist_task(key, Vec::new());
             self.publish_task(key);
             return self.destroy_task_container(key);
@@ -84,8 +85,9 @@ impl Core {
         }
     }
 
-    /// Kills a task whose framework was removed or whose agent is leaving. The grace period is capped at the agent's
-    /// default, because clients can no longer see such a task or shorten its grace period with another kill.
+    /// Kills a task whose framework was removed or whose agent is leaving. The grace period is
+    /// capped at the agent's default, because clients can no longer see such a task or shorten its
+    /// grace period with another kill.
     pub(crate) fn kill_abandoned(&mut self, now: Now, key: &TaskKey) {
         let grace = self.kill_grace(key).min(self.config.kill_grace);
         self.kill_task(now, key, Some(grace), KillCause::Requested);

@@ -85,8 +85,8 @@ impl Core {
         if !is_on(Bug::AgentLaunchesBeforeCheckpoint) {
             changes.extend(self.container_record(&container));
         }
-        // As in Mesos, the task stays in TASK_STAGING until its process starts, also while its URIs are being fetched.
-        // So no status update is sent yet.
+        // As in Mesos, the task stays in TASK_STAGING until its process starts, also while its URIs
+        // are being fetched. So no status update is sent yet.
         self.persist_task(&key, changes);
         self.publish_task(&key);
         self.launch_container(container, workload, user, resources);
@@ -146,8 +146,9 @@ impl Core {
         }
     }
 
-    /// Checks that a launch keeps the framework's user, and stays within its limits on unacknowledged status updates,
-    /// memory and tasks. The launch adds `count` tasks and executors, which take `bytes` of memory in total.
+    /// Checks that a launch keeps the framework's user, and stays within its limits on
+    /// unacknowledged status updates, memory and tasks. The launch adds `count` tasks and
+    /// executors, which take `bytes` of memory in total.
     pub(crate) fn check_admission(
         &self,
         framework: &FrameworkId,
@@ -182,9 +183,10 @@ impl Core {
         if within_task_limit && self.updates.check_capacity(&key.0, owner).is_ok() {
             return self.report(now, key, status, changes);
         }
-        // The framework has reached its limit of tasks or unacknowledged updates, so send this rejection once without
-        // storing it. Otherwise a framework that never acknowledges could pile up rejections without limit. If the
-        // update is lost, the master ends the task when the agent next registers without it.
+        // The framework has reached its limit of tasks or unacknowledged updates, so send this
+        // rejection once without storing it. Otherwise a framework that never acknowledges could
+        // pile up rejections without limit. If the update is lost, the master ends the task when
+        // the agent next registers without it.
         changes.extend(self.remove_task(key));
         self.output.persist(changes);
         self.send_status_once(key, status, self.output.position());

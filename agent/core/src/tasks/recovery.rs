@@ -1,5 +1,6 @@
-//! Recovery of tasks after an agent restart. For tasks that run in an executor, see `executors::recovery`. The outcome
-//! for a command task depends on its checkpointed state and on the state of its container:
+//! Recovery of tasks after an agent restart. For tasks that run in an executor, see
+//! `executors::recovery`. The outcome for a command task depends on its checkpointed state and on
+//! the state of its container:
 //!
 //! | checkpoint | container | outcome |
 //! |---|---|---|
@@ -45,8 +46,8 @@ impl Core {
         };
         let key: TaskKey = (framework_id.into(), (&task.info().task_id).into());
         if self.tasks.contains(&key) {
-            // This task was already recovered from another checkpoint record. Records are keyed by framework id and
-            // task id, so one of the two must be stored under a wrong key.
+            // This task was already recovered from another checkpoint record. Records are keyed by
+            // framework id and task id, so one of the two must be stored under a wrong key.
             self.statistics.recovery_errors += 1;
             return;
         }
@@ -56,15 +57,16 @@ impl Core {
         let role = task.top_level_role().clone();
         self.insert_task(key.clone(), task, self.descriptions.framework_or(&key.0, framework));
         if startup == Startup::Reboot && self.tasks.live(&key).is_some() {
-            // The caller moves the task to the history, after the other tasks of its framework are recovered.
+            // The caller moves the task to the history, after the other tasks of its framework are
+            // recovered.
             return self.publish_task(&key);
         }
         let owner = UpdateOwner { principal: self.frameworks.principal(&key.0), role: &role };
         let invalid_updates = self.updates.recover(now, &key, owner, record.updates, updates);
         let lost_description = record.summarized;
         self.statistics.recovery_errors += invalid_updates + u64::from(lost_description);
-        // The latest status in the task record may be outdated, because the record is not rewritten for every update.
-        // Use the newest unacknowledged update instead.
+        // The latest status in the task record may be outdated, because the record is not rewritten
+        // for every update. Use the newest unacknowledged update instead.
         if let Some(last) = self.updates.pending(&key).last() {
             self.tasks.update(&key, &mut self.frameworks, |task| task.remember_status(last));
         }
@@ -75,7 +77,8 @@ impl Core {
         }
         let command = self.tasks.live(&key).filter(|task| task.is_command());
         if let Some(container) = command.and_then(Task::container).cloned() {
-            // The container is normally known from its own checkpoint record. Add it here in case that record was lost.
+            // The container is normally known from its own checkpoint record. Add it here in case
+            // that record was lost.
             self.containers.add(container.clone(), ContainerOwner::Task(key.clone()));
             self.containers.claim_nested(&container, &key);
             let state = observed.get(&container).cloned().unwrap_or(ObservedState::NotStarted);
@@ -125,14 +128,16 @@ impl Core {
 
     fn resume_running(&mut self, now: Now, key: &TaskKey, id: &ContainerId, process: Process) {
         if self.containers.pid(id).is_none() {
-            // The container runs, but the checkpoint has no record of its process. Write the container's record again.
+            // The container runs, but the checkpoint has no record of its process. Write the
+            // container's record again.
             self.containers.set_started(id, process);
             self.update_task(key, |task| task.place_in(id.clone(), Some(process.pid)));
             self.persist_container(id);
         }
         let Some(task) = self.tasks.get(key) else { return };
         if task.is_being_killed() {
-            // Send SIGTERM again, because the previous agent process may have stopped before it sent the signal.
+            // Send SIGTERM again, because the previous agent process may have stopped before it
+            // sent the signal.
             return self.send_sigterm(key);
         }
         let started_unix_ns = task.start_time_unix_ns();

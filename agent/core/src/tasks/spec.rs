@@ -1,7 +1,7 @@
 //! [`TaskSpec`]: the description of a task.
 //!
-//! The `data` of a task can be large, and only its executor reads it. The agent drops the data and the secrets when the task is
-//! delivered or has ended.
+//! The `data` of a task can be large, and only its executor reads it. The agent drops the data and
+//! the secrets when the task is delivered or has ended.
 
 use std::sync::Arc;
 
@@ -13,16 +13,16 @@ use prost::Message;
 use crate::descriptions::{INLINE_BYTES_MAX, merged_resources};
 use crate::effect::TaskForExecutor;
 
-/// A `TaskInfo` from a launch message or a checkpoint record, both decoded (`info`) and as the original protobuf bytes
-/// (`raw`).
+/// A `TaskInfo` from a launch message or a checkpoint record, both decoded (`info`) and as the
+/// original protobuf bytes (`raw`).
 pub(crate) struct ReceivedTask {
     pub(crate) info: v1::TaskInfo,
     pub(crate) raw: Bytes,
 }
 
 impl ReceivedTask {
-    /// Decodes a copy of `bytes`. Without the copy, the task would share the buffer of the received message and keep
-    /// that whole buffer in memory.
+    /// Decodes a copy of `bytes`. Without the copy, the task would share the buffer of the received
+    /// message and keep that whole buffer in memory.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let raw = Bytes::copy_from_slice(bytes);
         Some(ReceivedTask { info: v1::TaskInfo::decode(raw.clone()).ok()?, raw })
@@ -39,11 +39,11 @@ impl ReceivedTask {
 pub(crate) struct TaskSpec {
     /// The description without secrets.
     info: Arc<v1::TaskInfo>,
-    /// `info` in protobuf encoding. These are the exact bytes that the framework sent, unless secrets or `data` were
-    /// removed.
+    /// `info` in protobuf encoding. These are the exact bytes that the framework sent, unless
+    /// secrets or `data` were removed.
     raw: Bytes,
-    /// The task as the framework sent it, with its secrets; `None` if it has no secrets or they were dropped. This copy
-    /// is never checkpointed.
+    /// The task as the framework sent it, with its secrets; `None` if it has no secrets or they
+    /// were dropped. This copy is never checkpointed.
     with_secrets: Option<TaskForExecutor>,
     /// Memory in bytes that `info`, `raw` and `with_secrets` use.
     bytes: usize,
@@ -55,8 +55,9 @@ impl TaskSpec {
         let Some(redacted) = info.without_secrets() else {
             return TaskSpec { info: Arc::new(info), raw, with_secrets: None, bytes };
         };
-        // The task has secrets, which are never checkpointed, so it cannot be delivered to its executor after an agent
-        // restart. Only the executor reads `data`, so checkpointing `data` would be useless. Leave it out too.
+        // The task has secrets, which are never checkpointed, so it cannot be delivered to its
+        // executor after an agent restart. Only the executor reads `data`, so checkpointing `data`
+        // would be useless. Leave it out too.
         let mut spec = Self::encode(without_data(&redacted).unwrap_or(redacted));
         spec.with_secrets = Some(TaskForExecutor { raw, info: Arc::new(info) });
         spec.bytes += bytes;
@@ -86,7 +87,8 @@ impl TaskSpec {
         self.with_secrets.is_none() && self.info.lacks_secrets()
     }
 
-    /// Returns the task as the framework sent it, including `data` and secrets. Then drops both from this `TaskSpec`.
+    /// Returns the task as the framework sent it, including `data` and secrets. Then drops both
+    /// from this `TaskSpec`.
     pub(super) fn take_original(&mut self) -> TaskForExecutor {
         let without_secrets = || TaskForExecutor { raw: self.raw.clone(), info: self.info.clone() };
         let original = self.with_secrets.clone().unwrap_or_else(without_secrets);
@@ -106,7 +108,8 @@ impl TaskSpec {
         *self = Self::encode(self.identification());
     }
 
-    /// Returns a minimal `TaskInfo` that has only the task, agent and executor ids, and the user names.
+    /// Returns a minimal `TaskInfo` that has only the task, agent and executor ids, and the user
+    /// names.
     pub(crate) fn identification(&self) -> v1::TaskInfo {
         let user_only = |command: &v1::CommandInfo| v1::CommandInfo {
             user: command.user.clone(),
@@ -133,8 +136,8 @@ impl TaskSpec {
             .map_or_else(|| self.raw.clone(), |info| info.encode_to_vec().into())
     }
 
-    /// Returns the task's resources for the container's checkpoint record. If the `TaskInfo` is large, resources of the
-    /// same kind are added up, so that the record stays small.
+    /// Returns the task's resources for the container's checkpoint record. If the `TaskInfo` is
+    /// large, resources of the same kind are added up, so that the record stays small.
     pub(crate) fn resources_for_record(&self) -> Vec<v1::Resource> {
         if self.raw.len() > INLINE_BYTES_MAX {
             merged_resources(&self.info.resources)
@@ -144,8 +147,9 @@ impl TaskSpec {
     }
 }
 
-/// Returns the memory that a task takes in decoded and encoded (`raw`) form together. The two forms share the `data`
-/// field, so it counts once. Like `memory_of`, also counts the bytes that JSON escaping would add to the strings.
+/// Returns the memory that a task takes in decoded and encoded (`raw`) form together. The two forms
+/// share the `data` field, so it counts once. Like `memory_of`, also counts the bytes that JSON
+/// escaping would add to the strings.
 pub(crate) fn memory_of_task(info: &v1::TaskInfo, raw: &Bytes) -> usize {
     let shared = info.data.as_ref().map_or(0, Bytes::len);
     let decoded = decoded_size::<v1::TaskInfo>(raw).unwrap_or(raw.len());

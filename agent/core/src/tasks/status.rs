@@ -59,7 +59,8 @@ impl Failure {
 }
 
 impl Core {
-    /// Returns a status with the fields that all statuses of the task share. The status gets its uuid when it is reported.
+    /// Returns a status with the fields that all statuses of the task share. The status gets its
+    /// uuid when it is reported.
     pub(crate) fn status(
         &self,
         now: Now,
@@ -81,8 +82,8 @@ impl Core {
             container_status: task
                 .and_then(|task| task.container_status(&self.config.ip, &self.containers)),
             plugin_labels: task.and_then(|task| self.containers.plugin_labels(task.container()?)),
-            // If a command task has a `TaskInfo.check`, the statuses that the agent sends as its executor always carry
-            // a `check_status`. It is empty until the check has a result.
+            // If a command task has a `TaskInfo.check`, the statuses that the agent sends as its
+            // executor always carry a `check_status`. It is empty until the check has a result.
             check_status: task
                 .filter(|task| source == Source::Executor && task.is_command())
                 .and_then(|task| task.info().check.as_ref())

@@ -22,8 +22,8 @@ pub(crate) enum TaskTimer {
     Check(TaskKey, CheckKind),
 }
 
-/// All tasks. A task changes only through [`Tasks::update`], so its timers and its memory accounting always match its
-/// state.
+/// All tasks. A task changes only through [`Tasks::update`], so its timers and its memory
+/// accounting always match its state.
 #[derive(Debug, Default)]
 pub(crate) struct Tasks {
     by_key: BTreeMap<TaskKey, Task>,
@@ -63,8 +63,8 @@ impl Tasks {
         self.by_key.insert(key, task);
     }
 
-    /// Changes a task, then adjusts its timers and its framework's memory accounting. Returns `None` for an unknown
-    /// task.
+    /// Changes a task, then adjusts its timers and its framework's memory accounting. Returns
+    /// `None` for an unknown task.
     pub(super) fn update<R>(
         &mut self,
         key: &TaskKey,

@@ -53,7 +53,8 @@ pub(crate) struct Task {
     abandoned: bool,
 }
 
-/// The executor that a task was launched for, and the state of the task's delivery to that executor.
+/// The executor that a task was launched for, and the state of the task's delivery to that
+/// executor.
 #[derive(Clone, Debug)]
 pub(crate) struct Assignment {
     pub(crate) executor: ExecutorId,
@@ -123,8 +124,8 @@ impl Task {
         self.container.as_ref()
     }
 
-    /// Returns whether the agent runs the task's command in the task's own container. This holds for a task without an
-    /// executor, and for a task of a pod once it has left the queue.
+    /// Returns whether the agent runs the task's command in the task's own container. This holds
+    /// for a task without an executor, and for a task of a pod once it has left the queue.
     pub(crate) fn is_command(&self) -> bool {
         self.assignment.is_none()
             || (!self.is_undelivered() && self.container().is_some_and(|id| id.parent().is_some()))
@@ -174,8 +175,8 @@ impl Task {
         self.pid = pid;
     }
 
-    /// Returns the full task, to be passed to its executor or its container. Then drops the agent's own copy of the
-    /// task's `data` and secrets.
+    /// Returns the full task, to be passed to its executor or its container. Then drops the agent's
+    /// own copy of the task's `data` and secrets.
     pub(crate) fn deliver(&mut self) -> TaskForExecutor {
         if let Some(assignment) = &mut self.assignment {
             assignment.delivered = true;
@@ -183,8 +184,8 @@ impl Task {
         self.spec.take_original()
     }
 
-    /// Reduces the memory that a rejected task uses, by dropping its data and secrets. If `fits` returns `false` for
-    /// the remaining size, drops everything except the task's ids and user.
+    /// Reduces the memory that a rejected task uses, by dropping its data and secrets. If `fits`
+    /// returns `false` for the remaining size, drops everything except the task's ids and user.
     pub(super) fn shrink(&mut self, fits: impl FnOnce(usize) -> bool) {
         self.spec.drop_data_and_secrets();
         if !fits(self.bytes()) {
@@ -217,7 +218,8 @@ impl Task {
         changed
     }
 
-    /// Stores `status` as the task's latest status. Omits its `data` field, which only the framework needs.
+    /// Stores `status` as the task's latest status. Omits its `data` field, which only the
+    /// framework needs.
     pub(super) fn remember_status(&mut self, status: &v1::TaskStatus) {
         let mut latest = v1::TaskStatus { data: None, ..status.clone() };
         self.latest_bytes = memory_of(&latest);

@@ -1,5 +1,5 @@
-//! Tests of health checks and general checks (`TaskInfo.check`): their schedule, their status updates and their
-//! consequences.
+//! Tests of health checks and general checks (`TaskInfo.check`): their schedule, their status
+//! updates and their consequences.
 
 use mezzo_agent_container::{CheckKind, CheckOutcome, ContainerEvent, ObservedState, Probe};
 use mezzo_proto::v1;
@@ -167,7 +167,8 @@ fn readiness_check_runs_until_it_gets_a_listed_status() {
     assert_eq!(requested_checks(&mut world), []);
 }
 
-/// Returns a world whose task has startup probes, a regular run after each second, and is killed by its first failure.
+/// Returns a world whose task has startup probes, a regular run after each second, and is killed by
+/// its first failure.
 fn world_with_startup_probes(grace_seconds: f64) -> (World, ContainerId) {
     let check = v1::HealthCheck {
         startup_delay_seconds: Some(0.0),
@@ -320,8 +321,8 @@ fn consecutive_failures_kill_task() {
     assert_eq!(world.latest("t").message(), "Command terminated with signal Terminated");
 }
 
-/// A task that is killed for being unhealthy gets the grace period of its kill policy. Its TASK_KILLING update has no
-/// `healthy` field.
+/// A task that is killed for being unhealthy gets the grace period of its kill policy. Its
+/// TASK_KILLING update has no `healthy` field.
 #[test]
 fn unhealthy_task_is_killed_gracefully() {
     let mut world = World::registered();
@@ -409,7 +410,8 @@ fn update_carries_results_of_both_checks() {
     assert_eq!(latest.healthy, Some(true));
     let command = latest.check_status.and_then(|status| status.command);
     assert_eq!(command.and_then(|command| command.exit_code), Some(4));
-    // The terminal status does not repeat the last results of the health check and the general check.
+    // The terminal status does not repeat the last results of the health check and the general
+    // check.
     world.exited(&container, 0);
     let latest = world.latest("t");
     assert_eq!(latest.healthy, None);
@@ -426,8 +428,8 @@ fn kill_stops_checks() {
     acknowledge_all(&mut world);
     world.kill("t", Some(grace(1000.0)));
     acknowledge_all(&mut world);
-    // At the time of the kill, the general check was running and the health check was scheduled. Neither has any effect
-    // now.
+    // At the time of the kill, the general check was running and the health check was scheduled.
+    // Neither has any effect now.
     finish_check(&mut world, &container, CheckKind::Check, CheckOutcome::Exited(0));
     world.advance(80.0);
     assert_eq!(world.transcript(), "");
@@ -500,8 +502,8 @@ fn slow_framework_eventually_gets_latest_result() {
     assert_eq!(world.latest("t").healthy, Some(false));
 }
 
-/// `max_completion_time` counts from the start of the command. Later TASK_RUNNING updates from health checks must not
-/// change that start time, even after an agent restart.
+/// `max_completion_time` counts from the start of the command. Later TASK_RUNNING updates from
+/// health checks must not change that start time, even after an agent restart.
 #[test]
 fn completion_time_counts_from_the_start_also_after_a_restart() {
     let mut info = checked_task(Some(quick_health()), None);

@@ -53,8 +53,8 @@ fn full_disk_rejects_launches_and_keeps_running_tasks() {
     }
 }
 
-/// A launch is rejected because the disk is full. A second launch with the same task id is ignored even after space was
-/// freed, because the agent still holds the rejected task.
+/// A launch is rejected because the disk is full. A second launch with the same task id is ignored
+/// even after space was freed, because the agent still holds the rejected task.
 #[test]
 fn repeated_launch_stays_rejected() {
     let mut world = World::registered();
@@ -67,8 +67,8 @@ fn repeated_launch_stays_rejected() {
     assert_eq!(world.latest("u").message(), SHORTAGE);
 }
 
-/// The core does not checkpoint that the disk is full. After a restart it accepts launches until `mezzo-agent`, which
-/// does the I/O, reports a full disk again.
+/// The core does not checkpoint that the disk is full. After a restart it accepts launches until
+/// `mezzo-agent`, which does the I/O, reports a full disk again.
 #[test]
 fn restart_forgets_shortage() {
     let mut world = World::registered();

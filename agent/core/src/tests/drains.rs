@@ -43,8 +43,9 @@ fn drain_kills_every_task_with_draining_reason() {
     }
 }
 
-/// Drains the agent, and checks that the task's container is destroyed after `expected` seconds. `task_grace`
-/// is the grace period of the task's kill policy, and `max_grace` is the drain's maximum grace period.
+/// Drains the agent, and checks that the task's container is destroyed after `expected` seconds.
+/// `task_grace` is the grace period of the task's kill policy, and `max_grace` is the drain's
+/// maximum grace period.
 fn check_grace(task_grace: Option<f64>, max_grace: Option<f64>, expected: f64) {
     let mut world = World::registered();
     let mut info = task("t");

@@ -16,8 +16,8 @@ struct ExitScenario {
     wait_status: i32,
 }
 
-/// Ends a task as `scenario` describes, and checks its terminal status. `expected` holds the state, source,
-/// reason, message and `[exit code, signal, oom]`, where -1 means unset.
+/// Ends a task as `scenario` describes, and checks its terminal status. `expected` holds the state,
+/// source, reason, message and `[exit code, signal, oom]`, where -1 means unset.
 fn check(scenario: ExitScenario, expected: (&str, Source, Option<Reason>, &str, [i32; 3])) {
     let mut world = World::registered();
     let container = world.running("t");
@@ -149,8 +149,8 @@ fn task_fails_after_max_completion_time() {
     assert_eq!(status.reason(), Reason::MaxCompletionTimeReached);
 }
 
-/// As in Mesos' command executor, a `max_completion_time` of zero means no limit, and an expired limit causes no
-/// TASK_KILLING.
+/// As in Mesos' command executor, a `max_completion_time` of zero means no limit, and an expired
+/// limit causes no TASK_KILLING.
 #[test]
 fn completion_time_skips_task_killing_and_zero_is_unlimited() {
     let mut world = World::registered();
@@ -178,8 +178,8 @@ fn completion_time_skips_task_killing_and_zero_is_unlimited() {
     );
 }
 
-/// `max_completion_time` expires while the task is already being killed. The grace period of that earlier kill still
-/// applies.
+/// `max_completion_time` expires while the task is already being killed. The grace period of that
+/// earlier kill still applies.
 #[test]
 fn earlier_kill_keeps_its_grace_period() {
     let mut world = World::registered();

@@ -206,8 +206,8 @@ impl World {
     }
 }
 
-/// Consumes the effects and returns the transcript lines of events sent to executors, answers to their calls, and
-/// closed streams.
+/// Consumes the effects and returns the transcript lines of events sent to executors, answers to
+/// their calls, and closed streams.
 fn executor_lines(world: &mut World) -> Vec<String> {
     let transcript = world.transcript();
     let is_executor_line = |line: &&str| {

@@ -40,8 +40,9 @@ fn capable_framework_gets_task_killing() {
     );
 }
 
-/// Kills a task at 0 s and again at 1 s, and checks that SIGKILL follows at `expected` seconds. `task_grace`
-/// is the grace period of the task's kill policy; `first` and `second` are those of the two kills.
+/// Kills a task at 0 s and again at 1 s, and checks that SIGKILL follows at `expected` seconds.
+/// `task_grace` is the grace period of the task's kill policy; `first` and `second` are those of
+/// the two kills.
 fn check_grace(task_grace: Option<f64>, first: Option<f64>, second: Option<f64>, expected: f64) {
     let mut world = World::registered();
     let mut info = task("t");
@@ -52,8 +53,8 @@ fn check_grace(task_grace: Option<f64>, first: Option<f64>, second: Option<f64>,
     world.kill("t", first.map(grace));
     world.advance(1.0);
     world.kill("t", second.map(grace));
-    // Advance the time in steps of 0.5 s until the container is destroyed. If the second kill moved the deadline into
-    // the past, the container is destroyed at once.
+    // Advance the time in steps of 0.5 s until the container is destroyed. If the second kill moved
+    // the deadline into the past, the container is destroyed at once.
     let mut elapsed_s: f64 = 1.0;
     world.transcript();
     while world.transcript() != "destroy after 4" && world.transcript() != "destroy after 5" {
@@ -150,8 +151,8 @@ fn framework_shutdown_leaves_no_records() {
     assert_eq!(world.take_sent_states(), [] as [&str; 0]);
 }
 
-/// The agent tells the master when all tasks of a removed framework have ended. The master then offers their resources
-/// again.
+/// The agent tells the master when all tasks of a removed framework have ended. The master then
+/// offers their resources again.
 #[test]
 fn reports_framework_ended_after_its_last_task() {
     let mut world = World::registered();
@@ -162,8 +163,8 @@ fn reports_framework_ended_after_its_last_task() {
         world.exited(container, 15);
     }
     assert!(world.transcript().contains("framework f ended"));
-    // The master may send `ShutdownFramework` again after the agent reregisters. The agent then repeats its report that
-    // the framework has ended.
+    // The master may send `ShutdownFramework` again after the agent reregisters. The agent then
+    // repeats its report that the framework has ended.
     world.shutdown_framework();
     assert!(world.transcript().contains("framework f ended"));
 }
@@ -232,7 +233,8 @@ fn agent_killed_while_leaving_destroys_orphans_and_rejoins() {
         world.transcript().contains("destroy"),
         "the container is an orphan and must be destroyed"
     );
-    // The agent registers only after it has destroyed the container left over from its previous run.
+    // The agent registers only after it has destroyed the container left over from its previous
+    // run.
     world.handle(Input::LinkUp { link: LINK });
     assert_eq!(world.transcript(), "");
     world.destroyed(&container);
@@ -241,8 +243,9 @@ fn agent_killed_while_leaving_destroys_orphans_and_rejoins() {
     assert!(world.core.info().is_some_and(|info| info.id.is_none()));
 }
 
-/// An agent that is killed while it ends its tasks recovers them at its next start. This happens in `mezzo dev`: the
-/// first Ctrl-C makes the agent end its tasks, and a second Ctrl-C kills the agent while a task still ignores SIGTERM.
+/// An agent that is killed while it ends its tasks recovers them at its next start. This happens in
+/// `mezzo dev`: the first Ctrl-C makes the agent end its tasks, and a second Ctrl-C kills the agent
+/// while a task still ignores SIGTERM.
 #[test]
 fn agent_killed_while_ending_tasks_recovers_them() {
     let mut world = World::registered();
@@ -264,8 +267,8 @@ fn agent_killed_while_ending_tasks_recovers_them() {
     assert_eq!(world.records.identity, None);
 }
 
-/// The agent is asked to leave while it is disconnected. It reconnects before its last task has ended, and unregisters
-/// then.
+/// The agent is asked to leave while it is disconnected. It reconnects before its last task has
+/// ended, and unregisters then.
 #[test]
 fn disconnected_agent_still_leaves() {
     let mut world = World::registered();
@@ -282,8 +285,8 @@ fn disconnected_agent_still_leaves() {
     assert!(world.transcript().contains("left None"));
 }
 
-/// Once its framework is removed, a task gets only the default grace period, even if its kill policy or an earlier kill
-/// allows more.
+/// Once its framework is removed, a task gets only the default grace period, even if its kill
+/// policy or an earlier kill allows more.
 #[test]
 fn framework_removal_caps_task_grace_period() {
     let endless_grace =

@@ -58,8 +58,8 @@ fn status_has_ids_address_and_timestamp() {
     assert_eq!(container_status.network_infos[0].ip_addresses[0].ip_address(), "10.0.0.1");
 }
 
-/// The agent takes the task's role from the master's launch message. Secrets are resolved by role, so a task without
-/// its role would get the secrets of the default role `*`.
+/// The agent takes the task's role from the master's launch message. Secrets are resolved by role,
+/// so a task without its role would get the secrets of the default role `*`.
 #[test]
 fn task_gets_role_from_master() {
     let mut world = World::registered();
@@ -177,8 +177,8 @@ fn updates_carry_position_of_last_launch() {
     assert_eq!(sequences, [1, 1]);
 }
 
-/// Simulates an attack: a framework takes the id of a framework whose task still runs, to become the user by which
-/// access to the task's sandbox is authorized.
+/// Simulates an attack: a framework takes the id of a framework whose task still runs, to become
+/// the user by which access to the task's sandbox is authorized.
 #[test]
 fn framework_with_tasks_keeps_its_user() {
     let mut world = World::registered();

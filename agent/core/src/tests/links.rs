@@ -49,8 +49,8 @@ fn reregistration_lists_tasks_and_resends_updates() {
     );
 }
 
-/// When the agent registers again, it sends a hash (digest) of its tasks instead of the task list. It falls back to the
-/// full list once a task has ended, or when the master asks for the list.
+/// When the agent registers again, it sends a hash (digest) of its tasks instead of the task list.
+/// It falls back to the full list once a task has ended, or when the master asks for the list.
 #[test]
 fn reregistration_uses_digest_if_master_accepts_it() {
     let mut world = World::registered();
@@ -170,8 +170,8 @@ fn closes_link_to_silent_master() {
     assert_eq!(world.core.poll_timeout(), None);
 }
 
-/// The agent closes a connection on which its registration gets no answer. A master can accept the connection and then
-/// hang or become unreachable.
+/// The agent closes a connection on which its registration gets no answer. A master can accept the
+/// connection and then hang or become unreachable.
 #[test]
 fn closes_link_after_registration_timeout() {
     let mut world = World::new();

@@ -1,4 +1,5 @@
-//! Operations are applied once, checkpointed before they take effect, and reported until acknowledged.
+//! Operations are applied once, checkpointed before they take effect, and reported until
+//! acknowledged.
 
 mod overtaking;
 
@@ -285,8 +286,8 @@ fn restart_completes_interrupted_volume_removal() {
         world.transcript().contains("remove volumes"),
         "the removal must be repeated while the operation is unacknowledged"
     );
-    // After a restart the agent syncs its records before it removes the volume, because the previous agent process may
-    // have died before its own sync.
+    // After a restart the agent syncs its records before it removes the volume, because the
+    // previous agent process may have died before its own sync.
     world.restart(config_with_disk(), &[]);
     let lines = world.transcript();
     assert!(lines.starts_with("persist synced total"), "{lines}");

@@ -1,6 +1,6 @@
-//! Random launches, kills, exits, disconnections and crashes, against models of a host and a framework. Every launched task must
-//! report its updates in order, end exactly once, and leave no records. Some tasks run in an executor that loses its connection,
-//! resubscribes and crashes.
+//! Random launches, kills, exits, disconnections and crashes, against models of a host and a
+//! framework. Every launched task must report its updates in order, end exactly once, and leave no
+//! records. Some tasks run in an executor that loses its connection, resubscribes and crashes.
 
 mod fake_executor;
 
@@ -33,7 +33,8 @@ struct Scenario {
     /// Ids of all tasks that were launched.
     task_ids: Vec<String>,
     executors: ExecutorModel,
-    /// The uuid and state of each status update that the framework received, by task, in the order of first arrival.
+    /// The uuid and state of each status update that the framework received, by task, in the order
+    /// of first arrival.
     received: BTreeMap<String, Vec<(Vec<u8>, mezzo_proto::v1::TaskState)>>,
     to_acknowledge: Vec<(String, Vec<u8>)>,
 }
@@ -103,8 +104,8 @@ impl Scenario {
     }
 
     fn receive(&mut self, status: mezzo_proto::v1::TaskStatus) {
-        // Ignore the status with which the agent answers the kill of an unknown task. It is sent only once and is not
-        // one of the task's ordered updates.
+        // Ignore the status with which the agent answers the kill of an unknown task. It is sent
+        // only once and is not one of the task's ordered updates.
         if status.reason() == mezzo_proto::v1::task_status::Reason::ExecutorTerminated
             && status.container_status.is_none()
             && status.executor_id.as_ref().is_some_and(|id| id.value == status.task_id.value)
@@ -187,7 +188,8 @@ impl Scenario {
         self.apply_effects();
     }
 
-    /// Advances a random container by one step of its lifecycle, and sends the resulting event to the core.
+    /// Advances a random container by one step of its lifecycle, and sends the resulting event to
+    /// the core.
     fn advance_container(&mut self) {
         let Some(id) = self.random_container(|_| true) else { return };
         match self.host[&id].clone() {
@@ -239,8 +241,9 @@ impl Scenario {
             .iter()
             .map(|(id, host)| {
                 let state = match host {
-                    // A launch survives the agent's crash only if `mezzo-launcher` had already received it. The last
-                    // character of the random container id serves as a coin toss, so that the test covers both cases.
+                    // A launch survives the agent's crash only if `mezzo-launcher` had already
+                    // received it. The last character of the random container id serves as a coin
+                    // toss, so that the test covers both cases.
                     HostState::Launching if id.as_str().ends_with(char::is_alphabetic) => {
                         ObservedState::Launching
                     }

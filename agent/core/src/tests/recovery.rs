@@ -23,8 +23,8 @@ fn out_of_memory() -> Limitation {
     Limitation { reason, message: "full".into(), resources: Vec::new(), memory_limit_bytes: None }
 }
 
-/// Creates a task with `setup`, then restarts the agent, which finds its container in the state `found`.
-/// Asserts that the transcript of the effects equals `expected`.
+/// Creates a task with `setup`, then restarts the agent, which finds its container in the state
+/// `found`. Asserts that the transcript of the effects equals `expected`.
 fn check(setup: impl Fn(&mut World) -> ContainerId, found: Option<ObservedState>, expected: &str) {
     let mut world = World::registered();
     let container = setup(&mut world);
@@ -83,8 +83,8 @@ fn distinguishes_interrupted_launch_from_completed_launch() {
     check(partition_aware, None, "persist t ENDED [DROPPED]\ndestroy after 1");
 }
 
-/// `mezzo agent repair` may drop a container's checkpoint record. The agent still recovers the container, because the
-/// task's record names it.
+/// `mezzo agent repair` may drop a container's checkpoint record. The agent still recovers the
+/// container, because the task's record names it.
 #[test]
 fn recovers_container_without_record_through_its_task() {
     let without_record = |setup: fn(&mut World, &str) -> ContainerId| {
@@ -106,8 +106,8 @@ fn recovers_container_without_record_through_its_task() {
     let dropped = "persist t ENDED [LOST]\ndestroy after 1";
     check(without_record(World::launched), None, dropped);
 
-    // Even if the container's checkpoint record was lost, the container's exit ends the task as usual. After the
-    // updates are acknowledged, no task or container record remains.
+    // Even if the container's checkpoint record was lost, the container's exit ends the task as
+    // usual. After the updates are acknowledged, no task or container record remains.
     let mut world = World::registered();
     let container = without_record(World::running)(&mut world);
     world.restart(config(), &[(&container, alive())]);
@@ -177,7 +177,8 @@ fn reports_limit_exceeded_while_agent_was_down() {
     assert_eq!(world.latest("t").reason(), Reason::ContainerLimitationMemory);
 }
 
-/// The agent crashes while it destroys the container. The cgroup, which counted the OOM kill, is already gone.
+/// The agent crashes while it destroys the container. The cgroup, which counted the OOM kill, is
+/// already gone.
 #[test]
 fn reports_limit_exceeded_just_before_crash() {
     let mut world = World::registered();
@@ -300,8 +301,8 @@ fn port_may_change_with_any_port() {
     assert_eq!((info.port(), info.id.is_some()), (40_000, true));
 }
 
-/// An incompatible configuration is accepted after a reboot, because no task has survived. The host joins as a new
-/// agent.
+/// An incompatible configuration is accepted after a reboot, because no task has survived. The host
+/// joins as a new agent.
 #[test]
 fn reconfigured_agent_gets_new_id_after_reboot() {
     let mut world = World::registered();
@@ -316,9 +317,9 @@ fn reconfigured_agent_gets_new_id_after_reboot() {
     assert!(world.core.info().is_some_and(|info| info.id.is_none()));
 }
 
-/// A power loss can reset the checkpoint to any earlier state, because task records are not synced. From each such
-/// state, the agent must not report a task from before the reboot as live, or send a terminal update that is missing
-/// from the checkpoint.
+/// A power loss can reset the checkpoint to any earlier state, because task records are not synced.
+/// From each such state, the agent must not report a task from before the reboot as live, or send a
+/// terminal update that is missing from the checkpoint.
 #[test]
 fn reports_only_durable_state_after_power_loss() {
     let mut world = World::registered();

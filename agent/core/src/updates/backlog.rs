@@ -1,8 +1,9 @@
-//! [`Updates`]: the unacknowledged status updates of tasks, their memory limits and their checkpoint records.
+//! [`Updates`]: the unacknowledged status updates of tasks, their memory limits and their
+//! checkpoint records.
 //!
-//! A task's first few updates and its terminal update are stored inside the task's record. Any further update gets a
-//! separate record. The task record is always rewritten as a whole, so storing all updates in it would make each update
-//! cost more than the previous one.
+//! A task's first few updates and its terminal update are stored inside the task's record. Any
+//! further update gets a separate record. The task record is always rewritten as a whole, so
+//! storing all updates in it would make each update cost more than the previous one.
 
 use std::collections::BTreeMap;
 
@@ -25,19 +26,21 @@ use crate::output::Output;
 use crate::role_shares::{RoleShares, TopLevelRole};
 use crate::tasks::{Task, TaskKey, Tasks};
 
-/// Memory limit for the updates of a single framework. It holds about 20,000 typical updates, so an executor can report for days
-/// while its framework is disconnected.
+/// Memory limit for the updates of a single framework. It holds about 20,000 typical updates, so an
+/// executor can report for days while its framework is disconnected.
 ///
-/// At the limit, the agent still accepts a terminal update, but removes its `message`, `data` and `labels`.
+/// At the limit, the agent still accepts a terminal update, but removes its `message`, `data` and
+/// `labels`.
 const FRAMEWORK_BYTES_MAX: usize = 32 << 20;
-/// Memory limit for the unacknowledged status updates of all frameworks together. Once it is reached, the agent refuses
-/// further updates for frameworks that use more than an equal share of it.
+/// Memory limit for the unacknowledged status updates of all frameworks together. Once it is
+/// reached, the agent refuses further updates for frameworks that use more than an equal share of
+/// it.
 const ALL_BYTES_MAX: usize = 128 << 20;
-/// Estimated memory of the status updates that the agent itself generates for one task. A launch is accepted only if
-/// this much fits into the framework's memory limit for unacknowledged updates.
+/// Estimated memory of the status updates that the agent itself generates for one task. A launch is
+/// accepted only if this much fits into the framework's memory limit for unacknowledged updates.
 const TASK_BYTES: usize = 16 << 10;
-/// Maximum total size of the non-terminal status updates that are stored inside a task's checkpoint record. Further
-/// updates get separate records.
+/// Maximum total size of the non-terminal status updates that are stored inside a task's checkpoint
+/// record. Further updates get separate records.
 const TASK_RECORD_BYTES_MAX: usize = 64 << 10;
 
 #[derive(Debug)]
@@ -57,10 +60,11 @@ pub(crate) struct UpdateOwner<'a> {
 #[derive(Clone, Debug)]
 struct PendingUpdate {
     status: Box<v1::TaskStatus>,
-    /// Number of the checkpoint write that stores the update. The update is sent only after that write is durable.
+    /// Number of the checkpoint write that stores the update. The update is sent only after that
+    /// write is durable.
     after: Position,
-    /// Number that identifies the update's separate checkpoint record; `None` if the update is stored inside the task's
-    /// record.
+    /// Number that identifies the update's separate checkpoint record; `None` if the update is
+    /// stored inside the task's record.
     number: Option<u64>,
     /// Memory that the update uses.
     bytes: usize,
@@ -104,8 +108,8 @@ impl Updates {
             && self.memory_by_role.fits(framework, owner.role, bytes, free)
     }
 
-    /// Checks that the framework's memory limit for unacknowledged status updates has room for the updates of one more
-    /// task.
+    /// Checks that the framework's memory limit for unacknowledged status updates has room for the
+    /// updates of one more task.
     pub(crate) fn check_capacity(
         &self,
         framework: &FrameworkId,
@@ -117,14 +121,16 @@ impl Updates {
         Err(AdmissionError::FullBacklog { bytes: self.backlog_bytes(framework) })
     }
 
-    /// Returns the task's unacknowledged updates that are stored inside the task record, not in separate records.
+    /// Returns the task's unacknowledged updates that are stored inside the task record, not in
+    /// separate records.
     pub(crate) fn for_task_record(&self, key: &TaskKey) -> Vec<v1::TaskStatus> {
         let inline = self.streams.pending(key).filter(|update| update.body.number.is_none());
         inline.map(|update| (*update.body.status).clone()).collect()
     }
 
-    /// Queues an update, to be sent once the checkpoint write at position `after` is durable. Returns the change that
-    /// stores the update in a separate record, or `None` if the update belongs in the task record.
+    /// Queues an update, to be sent once the checkpoint write at position `after` is durable.
+    /// Returns the change that stores the update in a separate record, or `None` if the update
+    /// belongs in the task record.
     pub(super) fn push(
         &mut self,
         now: Now,
@@ -142,8 +148,8 @@ impl Updates {
         let was_evicted = status.reason() == v1::task_status::Reason::ContainerPreempted;
         let queued = self.enqueue(now, key, owner, status, after, number);
         if was_evicted {
-            // Each update carries the task's latest state. Without this retry, a framework could delay a preemption by not
-            // acknowledging an earlier update.
+            // Each update carries the task's latest state. Without this retry, a framework could
+            // delay a preemption by not acknowledging an earlier update.
             self.streams.retry_now(now, key);
         }
         debug_assert!(
@@ -168,8 +174,8 @@ impl Updates {
         }
     }
 
-    /// Queues a status update for sending. Returns `false` if the update has no valid uuid, is a duplicate, or follows
-    /// a terminal update.
+    /// Queues a status update for sending. Returns `false` if the update has no valid uuid, is a
+    /// duplicate, or follows a terminal update.
     fn enqueue(
         &mut self,
         now: Now,
@@ -197,7 +203,8 @@ impl Updates {
         queued
     }
 
-    /// Queues the checkpointed updates of a task in their original order. Returns the number of invalid updates.
+    /// Queues the checkpointed updates of a task in their original order. Returns the number of
+    /// invalid updates.
     pub(crate) fn recover(
         &mut self,
         now: Now,
@@ -221,8 +228,9 @@ impl Updates {
         invalid
     }
 
-    /// Removes the task's oldest update, which the framework has acknowledged. If that update has a separate checkpoint
-    /// record, adds the record's deletion to `changes`. Returns `None` for a wrong uuid.
+    /// Removes the task's oldest update, which the framework has acknowledged. If that update has a
+    /// separate checkpoint record, adds the record's deletion to `changes`. Returns `None` for a
+    /// wrong uuid.
     pub(super) fn acknowledge(
         &mut self,
         now: Now,
@@ -243,7 +251,8 @@ impl Updates {
         Some(outcome)
     }
 
-    /// Discards the updates of a task. Returns the changes that delete their separate checkpoint records, if any.
+    /// Discards the updates of a task. Returns the changes that delete their separate checkpoint
+    /// records, if any.
     pub(crate) fn discard(&mut self, key: &TaskKey) -> Vec<Change> {
         let mut bytes = 0;
         let mut changes = Vec::new();
@@ -261,7 +270,8 @@ impl Updates {
         self.streams.disconnected();
     }
 
-    /// Resends the updates that were sent but not acknowledged. Call it after reconnecting to the master.
+    /// Resends the updates that were sent but not acknowledged. Call it after reconnecting to the
+    /// master.
     pub(crate) fn resume(&mut self, now: Now) {
         self.streams.connected(now);
     }
@@ -343,8 +353,8 @@ impl UpdateRecords {
         UpdateRecords(by_task)
     }
 
-    /// Returns the changes that delete the remaining update records. Call this after recovery, when these records
-    /// belong to no task.
+    /// Returns the changes that delete the remaining update records. Call this after recovery, when
+    /// these records belong to no task.
     pub(crate) fn into_deletions(self) -> Vec<Change> {
         let tasks = self.0.iter();
         tasks

@@ -24,8 +24,8 @@ fn volumes(amount: u64, cpu_ns: u64) -> Footprint {
     Footprint { volumes: mib(amount), cpu_ns: Some(cpu_ns), ..Footprint::default() }
 }
 
-/// Returns the index of the victim after these `rounds` of measurements, which are [`RELEASE_TIME`] apart. The first
-/// round precedes the shortage.
+/// Returns the index of the victim after these `rounds` of measurements, which are [`RELEASE_TIME`]
+/// apart. The first round precedes the shortage.
 fn victim_of(shortage: Shortage, rounds: &[&[Footprint]]) -> Option<usize> {
     let mut rounds = rounds.iter().map(|round| round.iter().copied().enumerate().collect());
     let before: BTreeMap<usize, Footprint> = rounds.next().unwrap();

@@ -21,7 +21,8 @@ impl TarBuilder {
         content: &[u8],
     ) -> TarBuilder {
         let mut header = tar::Header::new_gnu();
-        // Write the names directly, because `set_path` rejects the hostile paths that these tests need.
+        // Write the names directly, because `set_path` rejects the hostile paths that these tests
+        // need.
         header.as_old_mut().name[..path.len()].copy_from_slice(path.as_bytes());
         header.as_old_mut().linkname[..link.len()].copy_from_slice(link.as_bytes());
         header.set_entry_type(kind);
@@ -277,8 +278,8 @@ fn decompression_bombs_are_stopped_at_the_limits() {
     header.set_entry_type(tar::EntryType::GNULongName);
     header.set_size(2 << 30);
     header.set_cksum();
-    // Build two archives of global PAX headers, which describe no file: one has 20 such headers in a row, and the other
-    // has a header that announces two gigabytes.
+    // Build two archives of global PAX headers, which describe no file: one has 20 such headers in
+    // a row, and the other has a header that announces two gigabytes.
     let mut global = tar::Header::new_ustar();
     global.set_entry_type(tar::EntryType::XGlobalHeader);
     global.set_size(0);

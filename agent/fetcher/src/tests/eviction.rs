@@ -7,7 +7,8 @@ use nix::sys::statfs::{OVERLAYFS_SUPER_MAGIC, TMPFS_MAGIC, statfs};
 use super::*;
 use crate::page_cache::{CACHED_BYTES_MAX, PENDING_MAX};
 
-/// Returns a fixture in `/var/tmp`, because `/tmp` is often a tmpfs. Eviction does not work on a tmpfs or an overlay.
+/// Returns a fixture in `/var/tmp`, because `/tmp` is often a tmpfs. Eviction does not work on a
+/// tmpfs or an overlay.
 fn fixture_on_disk() -> Fixture {
     let directory = TempDir::new_in("/var/tmp").unwrap();
     let file_system = statfs(directory.path()).unwrap().filesystem_type();
@@ -18,7 +19,8 @@ fn fixture_on_disk() -> Fixture {
     fixture
 }
 
-/// Returns the number of bytes that the files in the sandbox's top directory occupy in the page cache.
+/// Returns the number of bytes that the files in the sandbox's top directory occupy in the page
+/// cache.
 fn cached_bytes(fixture: &Fixture) -> u64 {
     let files = fs::read_dir(fixture.sandbox()).unwrap().map(|entry| entry.unwrap().path());
     let output = Command::new("fincore")

@@ -55,7 +55,8 @@ async fn download(
         .build()?;
     let receive = async {
         let mut response = client.get(url).send().await?.error_for_status()?;
-        // Sending fails only if the thread that writes the file has failed. The caller reports that error.
+        // Sending fails only if the thread that writes the file has failed. The caller reports that
+        // error.
         while let Some(chunk) = response.chunk().await?
             && chunks.send(chunk).await.is_ok()
         {}

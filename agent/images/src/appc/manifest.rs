@@ -46,7 +46,8 @@ pub(super) fn parse(bytes: &[u8]) -> Result<ImageConfig, ManifestError> {
     let config = ImageConfig {
         user: if user.is_empty() || group.is_empty() { user } else { format!("{user}:{group}") },
         env: variables.map(|Variable { name, value }| format!("{name}={value}")).collect(),
-        // Mesos' `appc/runtime` isolator treats `exec` as `docker/runtime` treats a Cmd without an Entrypoint.
+        // Mesos' `appc/runtime` isolator treats `exec` as `docker/runtime` treats a Cmd without an
+        // Entrypoint.
         cmd: exec.unwrap_or_default(),
         working_dir: working_directory,
         ..ImageConfig::default()

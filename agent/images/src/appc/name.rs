@@ -7,8 +7,8 @@ use crate::reference::Rule;
 /// The beginning of a reference to an ACI.
 pub(crate) const SCHEME: &str = "appc://";
 
-/// A name with the labels that simple discovery uses. No part can lead out of a directory, or add a user name, a query
-/// or a fragment to a URL.
+/// A name with the labels that simple discovery uses. No part can lead out of a directory, or add a
+/// user name, a query or a fragment to a URL.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct AppcName {
     name: String,
@@ -43,8 +43,8 @@ impl AppcName {
         Ok(parsed)
     }
 
-    /// Returns the relative path of the archive, as in Mesos' simple discovery. `architecture` is the agent's
-    /// architecture as OCI spells it.
+    /// Returns the relative path of the archive, as in Mesos' simple discovery. `architecture` is
+    /// the agent's architecture as OCI spells it.
     pub(super) fn file_name(&self, architecture: &str) -> String {
         let version = self.version.as_deref().unwrap_or("latest");
         let os = self.os.as_deref().unwrap_or("linux");

@@ -10,8 +10,8 @@ use crate::unpack::UnpackError;
 /// An image on the agent's file system that cannot be read.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum LocalError {
-    /// One error covers both a missing path and a forbidden path, so that a task cannot find out which files exist
-    /// on the host.
+    /// One error covers both a missing path and a forbidden path, so that a task cannot find out
+    /// which files exist on the host.
     #[error(
         "{path} does not exist or is not below a directory in the agent's --image-local-dirs; \
          move the image into such a directory, or add its directory to that flag"

@@ -20,15 +20,15 @@ use crate::unpack::{Kind, TarReader, UnpackError, clean};
 /// Maximum number of entries in an archive. An image has about four per layer.
 const ENTRIES_MAX: usize = 100_000;
 
-/// Maximum number of links to follow to reach a file in an archive. `docker save` stores a repeated layer as a link
-/// to its first occurrence.
+/// Maximum number of links to follow to reach a file in an archive. `docker save` stores a repeated
+/// layer as a link to its first occurrence.
 const LINKS_MAX: usize = 8;
 
 pub(crate) struct LocalFiles {
     path: PathBuf,
     source: File,
-    /// The table of contents, if the source is an archive. The keys are digests of the file names, so that long
-    /// names cannot exhaust memory.
+    /// The table of contents, if the source is an archive. The keys are digests of the file names,
+    /// so that long names cannot exhaust memory.
     members: Option<HashMap<Digest, Member>>,
 }
 
@@ -46,7 +46,8 @@ pub(crate) struct LocalFile {
 }
 
 impl LocalFiles {
-    /// Opens a directory or an archive, if it is below an `allowed` directory after resolving links.
+    /// Opens a directory or an archive, if it is below an `allowed` directory after resolving
+    /// links.
     pub(crate) fn open(
         path: &Path,
         allowed: &[PathBuf],
@@ -59,8 +60,8 @@ impl LocalFiles {
             return Err(refused());
         }
         let flags = if is_directory { OFlags::DIRECTORY } else { OFlags::empty() };
-        // Refuse symbolic links. The resolved path had none, so an attacker must have added any link after the
-        // check above.
+        // Refuse symbolic links. The resolved path had none, so an attacker must have added any
+        // link after the check above.
         let source = open(CWD, &resolved, flags, ResolveFlags::NO_SYMLINKS);
         let source = source.map_err(LocalError::read(path))?;
         let members = (!is_directory).then(|| list_members(&source)).transpose();

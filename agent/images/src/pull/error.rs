@@ -13,7 +13,8 @@ use crate::unpack::UnpackError;
 
 const MIB: u64 = 1 << 20;
 
-/// A failed pull. The message and its sources may be shown to the requester; they do not name the image.
+/// A failed pull. The message and its sources may be shown to the requester; they do not name the
+/// image.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum PullError {
     #[error(transparent)]
@@ -66,7 +67,8 @@ pub enum PullError {
 }
 
 impl PullError {
-    /// Returns whether the same request may succeed later without any change, because the network failed.
+    /// Returns whether the same request may succeed later without any change, because the network
+    /// failed.
     pub fn is_transient(&self) -> bool {
         matches!(self, PullError::Registry(error) if error.fault.is_transient())
     }

@@ -1,5 +1,5 @@
-//! Lets concurrent requests for the same image share one pull, which is called a *flight*. Also limits the number of
-//! running pulls of each tenant.
+//! Lets concurrent requests for the same image share one pull, which is called a *flight*. Also
+//! limits the number of running pulls of each tenant.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -19,25 +19,28 @@ use crate::reference::Reference;
 use crate::store::Access;
 use crate::sync::{WeakMap, with_permit};
 
-/// Maximum number of running pulls per tenant. There is no global limit, so a slow registry delays only the tenants
-/// that pull from it.
+/// Maximum number of running pulls per tenant. There is no global limit, so a slow registry delays
+/// only the tenants that pull from it.
 ///
 /// A cancelled pull counts until it has stopped and its host name lookups have ended.
 const PULLS_PER_OWNER: usize = 4;
-/// Maximum number of an owner's running pulls for one top-level role. The rest is left for the other roles.
+/// Maximum number of an owner's running pulls for one top-level role. The rest is left for the
+/// other roles.
 const PULLS_PER_ROLE: usize = 3;
 
-/// Minimum interval between two progress reports to a request. Reports are throttled because a thousand requests
-/// may wait for one pull.
+/// Minimum interval between two progress reports to a request. Reports are throttled because a
+/// thousand requests may wait for one pull.
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The shared future result of the tokio task that runs a pull. Dropping the last clone aborts that task.
+/// The shared future result of the tokio task that runs a pull. Dropping the last clone aborts that
+/// task.
 type Outcome = Shared<BoxFuture<'static, Result<Image, PullError>>>;
 
-/// The image pulls that are running or waiting to start. Concurrent requests for the same image share one pull.
+/// The image pulls that are running or waiting to start. Concurrent requests for the same image
+/// share one pull.
 pub(crate) struct Flights {
-    /// Requests share a pull if they have the same reference, the same credentials ([`Access`]) and the same
-    /// `always_pull`.
+    /// Requests share a pull if they have the same reference, the same credentials ([`Access`]) and
+    /// the same `always_pull`.
     flights: WeakMap<(Arc<Reference>, Access, bool), Flight>,
     /// Permits by owner and top-level role.
     permits: NestedPermits<String, String>,
@@ -45,8 +48,9 @@ pub(crate) struct Flights {
 
 #[derive(Default)]
 struct Flight {
-    /// The future result of the pull, or `None` until the pull starts. Several tenants may be waiting for the pull. It
-    /// starts as soon as one of them is below its limit of concurrent pulls.
+    /// The future result of the pull, or `None` until the pull starts. Several tenants may be
+    /// waiting for the pull. It starts as soon as one of them is below its limit of concurrent
+    /// pulls.
     outcome: watch::Sender<Option<Outcome>>,
     reporter: Reporter,
 }
@@ -86,8 +90,8 @@ impl Flight {
         self.outcome.borrow().as_ref().is_some_and(|outcome| outcome.peek().is_some())
     }
 
-    /// Waits for the result of the shared pull. If no other request has started the pull yet, starts it once
-    /// this tenant gets its `permit`.
+    /// Waits for the result of the shared pull. If no other request has started the pull yet,
+    /// starts it once this tenant gets its `permit`.
     async fn result(
         &self,
         pull: Pull,

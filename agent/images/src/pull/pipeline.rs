@@ -20,7 +20,8 @@ use crate::store::{Blob, ImageStore, Layer, Origin, SpaceGuard, StoreError};
 use crate::sync::blocking;
 use crate::unpack::{LayerExpectations, UnpackLimits, check_cancelled, read_layer, unpack_guarded};
 
-/// Maximum number of parallel downloads per pull. More connections would delay the bottom layer, which is needed first.
+/// Maximum number of parallel downloads per pull. More connections would delay the bottom layer,
+/// which is needed first.
 const DOWNLOADS_MAX: usize = 4;
 
 pub(super) struct Pipeline<'a> {
@@ -60,8 +61,8 @@ struct UnpackJob {
 }
 
 impl<'a> Pipeline<'a> {
-    /// Protects the download files of all layers from deletion right away. Otherwise another pull could delete a file
-    /// that this pull is about to need.
+    /// Protects the download files of all layers from deletion right away. Otherwise another pull
+    /// could delete a file that this pull is about to need.
     pub(super) fn new(pull: &'a Pull, plan: &'a PullPlan, reporter: &'a Reporter) -> Pipeline<'a> {
         let input = |step: &Step| match &step.source {
             &LayerSource::Registry { origin, .. } => {
@@ -94,8 +95,9 @@ impl<'a> Pipeline<'a> {
         tokio::select! {
             biased;
             Err(error) = downloads.try_collect::<()>() => {
-                // A download failed. The unpacker stops when it reaches the missing layer. Wait for that, because the
-                // unpacker's thread must finish before the pull's data is removed.
+                // A download failed. The unpacker stops when it reaches the missing layer. Wait for
+                // that, because the unpacker's thread must finish before the pull's data is
+                // removed.
                 let _ = unpacking.await;
                 Err(error)
             }
@@ -103,8 +105,8 @@ impl<'a> Pipeline<'a> {
         }
     }
 
-    /// Downloads the blob of a layer. Skips the download if the layer is already stored and the registry confirms that
-    /// the requester may read the blob.
+    /// Downloads the blob of a layer. Skips the download if the layer is already stored and the
+    /// registry confirms that the requester may read the blob.
     async fn fetch(&self, step: &Step, input: Input) -> Result<Input, PullError> {
         let (
             LayerSource::Registry { repository, blob: descriptor, .. },
@@ -173,8 +175,9 @@ impl UnpackJob {
                 }
             };
             self.store.add_origin(&layer, origin);
-            // The layer is unpacked, so delete the downloaded blob now. The kernel then usually never has to write the
-            // blob to disk. Drop this reference first, because `discard` keeps blobs that are in use.
+            // The layer is unpacked, so delete the downloaded blob now. The kernel then usually
+            // never has to write the blob to disk. Drop this reference first, because `discard`
+            // keeps blobs that are in use.
             drop(blob);
             self.store.discard(&[origin], &[]);
             Ok(layer)
@@ -200,9 +203,10 @@ impl UnpackJob {
         let layer_error =
             |error| PullError::Layer { number: lower.len() + 1, source: Arc::new(error) };
         if let Some(layer) = store.layer(ids.chain_id) {
-            // The layer is already stored, but came from another registry or archive. Read the blob anyway and verify
-            // its digests, to prove that this source really has the content. Otherwise a requester could obtain another
-            // tenant's private layer just by knowing its digest.
+            // The layer is already stored, but came from another registry or archive. Read the blob
+            // anyway and verify its digests, to prove that this source really has the content.
+            // Otherwise a requester could obtain another tenant's private layer just by knowing its
+            // digest.
             read_layer(blob, &expected, cancellation, |_| Ok(())).map_err(layer_error)?;
             return Ok(layer);
         }

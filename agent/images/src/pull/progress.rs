@@ -55,8 +55,8 @@ impl Meter<'_> {
         self.counted
     }
 
-    /// Reports that the first `position` bytes of the layer are available. If the download starts again from the
-    /// beginning, the repeated bytes are not counted twice.
+    /// Reports that the first `position` bytes of the layer are available. If the download starts
+    /// again from the beginning, the repeated bytes are not counted twice.
     pub(crate) fn advance_to(&mut self, position: u64) {
         let Some(added @ 1..) = position.checked_sub(self.counted) else { return };
         self.counted = position;

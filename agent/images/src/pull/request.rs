@@ -14,22 +14,23 @@ pub struct PullRequest {
     pub reference: Reference,
     /// Whether to ask the source for the manifest even if the reference is cached.
     pub always_pull: bool,
-    /// Content of a Docker configuration file from a task's secret. Its `auths` take precedence over the agent's file,
-    /// and its credential helpers are ignored. It is never stored or logged.
+    /// Content of a Docker configuration file from a task's secret. Its `auths` take precedence
+    /// over the agent's file, and its credential helpers are ignored. It is never stored or logged.
     pub credentials: Option<Vec<u8>>,
-    /// The tenant that makes the request, such as a framework's principal. The limits on concurrent pulls and on the
-    /// memory of images apply to each tenant separately.
+    /// The tenant that makes the request, such as a framework's principal. The limits on concurrent
+    /// pulls and on the memory of images apply to each tenant separately.
     pub owner: String,
-    /// The role that makes the request. Its top-level role gets only a part of the owner's limits. The cache serves an
-    /// image that was pulled with `credentials` only to the same role.
+    /// The role that makes the request. Its top-level role gets only a part of the owner's limits.
+    /// The cache serves an image that was pulled with `credentials` only to the same role.
     pub role: String,
-    /// Receives progress updates, at most ten per second. No updates are sent if the image is already cached.
+    /// Receives progress updates, at most ten per second. No updates are sent if the image is
+    /// already cached.
     pub progress: Option<watch::Sender<Progress>>,
 }
 
 impl PullRequest {
-    /// Returns a request with the default settings: a cached image is accepted, and there are no task credentials, no
-    /// tenant and no progress reports.
+    /// Returns a request with the default settings: a cached image is accepted, and there are no
+    /// task credentials, no tenant and no progress reports.
     pub fn new(reference: Reference) -> PullRequest {
         let (owner, role) = (String::new(), String::new());
         PullRequest {

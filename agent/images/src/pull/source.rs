@@ -15,7 +15,8 @@ use crate::registry::Repository;
 use crate::store::{ImageStore, Origin};
 use crate::sync::blocking;
 
-/// The registry or the local files from which an image is pulled. The image's manifest has already been looked up.
+/// The registry or the local files from which an image is pulled. The image's manifest has already
+/// been looked up.
 pub(super) enum Source {
     Registry { repository: Arc<Repository>, manifest: Vec<u8> },
     Local(LocalImage),
@@ -108,8 +109,8 @@ impl Source {
     }
 }
 
-/// Follows image indexes to the manifest for the agent's platform. Returns that manifest's configuration and
-/// layers.
+/// Follows image indexes to the manifest for the agent's platform. Returns that manifest's
+/// configuration and layers.
 async fn select_manifest(
     repository: &Repository,
     mut manifest: Vec<u8>,
@@ -139,8 +140,9 @@ impl PullPlan {
         self.steps.iter().map(Step::size).fold(0, u64::saturating_add)
     }
 
-    /// Returns the total compressed size of the layers that the store does not have yet. When pulling from a registry,
-    /// a stored layer also counts as missing unless it was verified against the same blob from the same host.
+    /// Returns the total compressed size of the layers that the store does not have yet. When
+    /// pulling from a registry, a stored layer also counts as missing unless it was verified
+    /// against the same blob from the same host.
     pub(super) fn missing_bytes(&self, store: &ImageStore) -> u64 {
         let is_missing = |step: &&Step| match step.origin() {
             Some(origin) => store.layer_from(step.ids.chain_id, origin).is_none(),

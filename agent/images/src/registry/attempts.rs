@@ -8,11 +8,12 @@ use super::endpoint::Endpoint;
 use super::hosts::Capability;
 use super::{RegistryError, RegistryFault, Repository};
 
-/// Maximum number of consecutive retries of a request. The count starts again when an attempt receives new data.
+/// Maximum number of consecutive retries of a request. The count starts again when an attempt
+/// receives new data.
 const RETRIES_MAX: u32 = 5;
 
-/// The attempts of one request. A *round* tries each mirror and then the registry. Another round follows if the
-/// last endpoint had a transient failure.
+/// The attempts of one request. A *round* tries each mirror and then the registry. Another round
+/// follows if the last endpoint had a transient failure.
 pub(super) struct Attempts<'a> {
     repository: &'a Repository,
     capability: Capability,
@@ -35,15 +36,16 @@ impl<'a> Attempts<'a> {
             has_reported_retry: false,
         };
         attempts.start_round();
-        // Skip mirrors that were unreachable earlier in this pull, so that they do not delay every request. Always
-        // keep the last endpoint, which is normally the registry itself.
+        // Skip mirrors that were unreachable earlier in this pull, so that they do not delay every
+        // request. Always keep the last endpoint, which is normally the registry itself.
         let last = attempts.untried.pop_back();
         attempts.untried.retain(|mirror| !mirror.is_unreachable());
         attempts.untried.extend(last);
         attempts
     }
 
-    /// Returns the next endpoint, after a delay if it starts a new round. Fails if no attempt is left.
+    /// Returns the next endpoint, after a delay if it starts a new round. Fails if no attempt is
+    /// left.
     pub(super) async fn next(&mut self) -> Result<&'a Endpoint, RegistryError> {
         if self.untried.is_empty()
             && self.last_error.fault.is_transient()
@@ -66,8 +68,8 @@ impl<'a> Attempts<'a> {
         tracing::info!(error = %self.last_error, "a request to an image registry failed");
     }
 
-    /// Resets the retry count after an attempt received new data, so that a long download survives any number of
-    /// interruptions.
+    /// Resets the retry count after an attempt received new data, so that a long download survives
+    /// any number of interruptions.
     pub(super) fn made_progress(&mut self) {
         self.retries = 0;
     }

@@ -12,7 +12,8 @@ pub(super) enum Challenge {
 }
 
 impl Challenge {
-    /// Returns a supported challenge from the `WWW-Authenticate` headers, preferring `Bearer` to `Basic`.
+    /// Returns a supported challenge from the `WWW-Authenticate` headers, preferring `Bearer` to
+    /// `Basic`.
     pub(super) fn find(headers: &HeaderMap) -> Option<Challenge> {
         let values = headers.get_all(WWW_AUTHENTICATE).iter().flat_map(|value| value.to_str());
         values.filter_map(Challenge::parse).max_by_key(|challenge| *challenge != Challenge::Basic)

@@ -63,8 +63,8 @@ impl Keychain {
         repository: &str,
     ) -> Result<Option<Credentials>, CredentialsError> {
         if let Some(task_config) = &self.task_config {
-            // Ignore credential helpers in a task's configuration: they would run as root and could read the
-            // agent's credentials.
+            // Ignore credential helpers in a task's configuration: they would run as root and could
+            // read the agent's credentials.
             let config =
                 serde_json::from_slice::<DockerConfig>(task_config).map_err(|_| InvalidEntry);
             let found = config.and_then(|config| config.stored_credentials(host, repository));
@@ -108,8 +108,8 @@ impl DockerConfig {
         (!name.is_empty()).then_some(name)
     }
 
-    /// Returns the credentials that the file's `auths` section has for this host and repository. If several entries
-    /// match, uses the entry with the longest repository prefix.
+    /// Returns the credentials that the file's `auths` section has for this host and repository. If
+    /// several entries match, uses the entry with the longest repository prefix.
     fn stored_credentials(
         &self,
         host: &str,
@@ -125,8 +125,8 @@ impl DockerConfig {
     }
 }
 
-/// Splits a key of `auths` into its host and its repository prefix. If the key is a URL whose path is an API
-/// version (`/v1/` or `/v2/`), it has no prefix.
+/// Splits a key of `auths` into its host and its repository prefix. If the key is a URL whose path
+/// is an API version (`/v1/` or `/v2/`), it has no prefix.
 fn split_key(key: &str) -> (String, &str) {
     let url = key.split_once("://").map(|(_, address)| address);
     let address = url.unwrap_or(key).trim_end_matches('/');

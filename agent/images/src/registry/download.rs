@@ -17,12 +17,14 @@ use crate::pull::{Meter, PullError};
 use crate::store::{Blob, BlobFile, ImageStore, SpaceGuard, StoreError};
 use crate::sync::blocking;
 
-/// Number of received chunks, of up to 400 KiB each, that may wait for the thread that hashes and writes them.
+/// Number of received chunks, of up to 400 KiB each, that may wait for the thread that hashes and
+/// writes them.
 pub(crate) const CHUNKS_AHEAD: usize = 8;
 
 type LockedFile = OwnedMutexGuard<BlobFile>;
 
-/// The failure of one download attempt. Only failures of the registry are retried; failures of the store are not.
+/// The failure of one download attempt. Only failures of the registry are retried; failures of the
+/// store are not.
 enum Failure {
     Registry(RegistryFault),
     Store(StoreError),
@@ -41,8 +43,8 @@ impl From<StoreError> for Failure {
 }
 
 impl Repository {
-    /// Downloads the missing part of a blob and verifies the blob. Always makes a request, so that the registry
-    /// checks the requester's access even if another pull downloaded the content.
+    /// Downloads the missing part of a blob and verifies the blob. Always makes a request, so that
+    /// the registry checks the requester's access even if another pull downloaded the content.
     pub(crate) async fn download(
         &self,
         descriptor: &Descriptor,
@@ -94,8 +96,9 @@ impl Download<'_, '_> {
             return Ok(());
         }
         with_file(file, BlobFile::clear).await?;
-        // If the download was resumed, the bytes that were already on disk may be corrupt, for example after a
-        // power loss. Report a transient failure then, so that the download starts again from the beginning.
+        // If the download was resumed, the bytes that were already on disk may be corrupt, for
+        // example after a power loss. Report a transient failure then, so that the download starts
+        // again from the beginning.
         let is_resumed = offset > 0;
         Err(Failure::Registry(if is_resumed {
             RegistryFault::NotResumed { path }
@@ -104,7 +107,8 @@ impl Download<'_, '_> {
         }))
     }
 
-    /// Requests the blob from `offset` on. The response has the whole blob unless its status is Partial Content.
+    /// Requests the blob from `offset` on. The response has the whole blob unless its status is
+    /// Partial Content.
     async fn request_from(&self, path: &str, offset: u64) -> Result<Response, RegistryFault> {
         if offset > 0 {
             let range =
@@ -120,8 +124,8 @@ impl Download<'_, '_> {
         self.endpoint.request(Method::GET, path, HeaderMap::new()).await
     }
 
-    /// Appends the response body to the blob's file. The writing thread holds the blob's lock, so it finishes
-    /// safely even if the pull is cancelled.
+    /// Appends the response body to the blob's file. The writing thread holds the blob's lock, so
+    /// it finishes safely even if the pull is cancelled.
     async fn receive(
         &mut self,
         mut response: Response,
@@ -139,7 +143,8 @@ impl Download<'_, '_> {
                 if position > self.descriptor.size {
                     return Err(RegistryFault::WrongContent { path: blob_path(self.descriptor) });
                 }
-                // Sending fails only if the thread that writes the file has failed. Its error is returned below.
+                // Sending fails only if the thread that writes the file has failed. Its error is
+                // returned below.
                 if sender.send(chunk).await.is_err() {
                     break;
                 }
@@ -161,7 +166,8 @@ fn is_usable_from(response: &Response, offset: u64) -> bool {
         || range.is_some_and(|range| range.as_bytes().starts_with(expected.as_bytes()))
 }
 
-/// Runs `operation` on a blocking thread. Returns the locked file together with the operation's result.
+/// Runs `operation` on a blocking thread. Returns the locked file together with the operation's
+/// result.
 fn with_file<T: Send + 'static>(
     mut file: LockedFile,
     operation: impl FnOnce(&mut BlobFile) -> Result<T, StoreError> + Send + 'static,

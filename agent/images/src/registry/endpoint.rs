@@ -77,7 +77,8 @@ impl Endpoint {
         self.is_unreachable.store(true, Ordering::Relaxed);
     }
 
-    /// Requests a path of the repository, and logs in if the registry asks for it. Returns only a successful response.
+    /// Requests a path of the repository, and logs in if the registry asks for it. Returns only a
+    /// successful response.
     pub(super) async fn request(
         &self,
         method: Method,
@@ -92,8 +93,9 @@ impl Endpoint {
             }
             response => response?,
         };
-        // Log in only if the 401 response came from the registry itself, not from a host that it redirected to. Such a
-        // host could name its own token service in the response, and so steal the credentials.
+        // Log in only if the 401 response came from the registry itself, not from a host that it
+        // redirected to. Such a host could name its own token service in the response, and so steal
+        // the credentials.
         let is_from_registry = response.url().origin() == self.url(path).origin();
         if response.status() == StatusCode::UNAUTHORIZED && is_from_registry {
             let mut current = self.session.lock().await;
@@ -137,7 +139,8 @@ impl Endpoint {
         response.chunk().await.map_err(|error| RegistryFault::transport(&error, self.stall_timeout))
     }
 
-    /// Sends a request and follows its redirects. The `secret_headers` go only to the origin of `url`.
+    /// Sends a request and follows its redirects. The `secret_headers` go only to the origin of
+    /// `url`.
     pub(super) async fn send_following_redirects(
         &self,
         method: &Method,
@@ -215,9 +218,9 @@ fn with_tls(builder: ClientBuilder, settings: &HostSettings) -> Option<ClientBui
         let config = https_config(&settings.certificates, identity_pem).ok()?;
         return Some(builder.tls_backend_preconfigured(config));
     }
-    // `https_config` limits the CPU time for verifying a certificate chain. With `skip_verify` no chain is verified, so
-    // use reqwest's own TLS settings. These settings need a default crypto provider. The installation fails harmlessly
-    // if a provider is already installed.
+    // `https_config` limits the CPU time for verifying a certificate chain. With `skip_verify` no
+    // chain is verified, so use reqwest's own TLS settings. These settings need a default crypto
+    // provider. The installation fails harmlessly if a provider is already installed.
     let _ = ring::default_provider().install_default();
     let builder = builder.tls_danger_accept_invalid_certs(true);
     match identity_pem {
@@ -226,7 +229,8 @@ fn with_tls(builder: ClientBuilder, settings: &HostSettings) -> Option<ClientBui
     }
 }
 
-/// Returns whether the URL `to` is at least as secure as `from`. Going from HTTPS to plain HTTP is not allowed.
+/// Returns whether the URL `to` is at least as secure as `from`. Going from HTTPS to plain HTTP is
+/// not allowed.
 pub(super) fn is_as_secure(to: &Url, from: &Url) -> bool {
     matches!((from.scheme(), to.scheme()), (_, "https") | ("http", "http"))
 }

@@ -1,5 +1,5 @@
-//! Errors of registries. They never quote a response body: a registry can redirect the agent to any internal server,
-//! whose answer must not reach the requester.
+//! Errors of registries. They never quote a response body: a registry can redirect the agent to any
+//! internal server, whose answer must not reach the requester.
 
 use std::error::Error;
 use std::io;
@@ -11,8 +11,8 @@ use reqwest::StatusCode;
 use tokio_rustls::rustls;
 use tokio_rustls::rustls::CertificateError::{BadSignature, UnknownIssuer};
 
-/// Maximum length of the reason in a network or TLS error. A TLS error quotes names from the peer's certificate,
-/// which can be long.
+/// Maximum length of the reason in a network or TLS error. A TLS error quotes names from the peer's
+/// certificate, which can be long.
 const REASON_CHARS_MAX: usize = 200;
 
 /// A registry request that failed on all mirrors and after all retries. Holds the last failure.
@@ -115,7 +115,8 @@ impl RegistryFault {
         RegistryFault::Status(status.as_u16())
     }
 
-    /// Classifies a client error by its innermost cause. The outer errors repeat the URL, which may contain a token.
+    /// Classifies a client error by its innermost cause. The outer errors repeat the URL, which may
+    /// contain a token.
     pub(super) fn transport(error: &reqwest::Error, stall_timeout: Duration) -> RegistryFault {
         if error.is_timeout() {
             return RegistryFault::Stalled(stall_timeout);
@@ -134,7 +135,8 @@ impl RegistryFault {
             Some(rustls::Error::InvalidCertificate(UnknownIssuer | BadSignature)) => {
                 RegistryFault::UnknownCa(reason())
             }
-            // `mezzo_tls` reports an exceeded limit as `General`, which rustls displays as an "unexpected error".
+            // `mezzo_tls` reports an exceeded limit as `General`, which rustls displays as an
+            // "unexpected error".
             Some(rustls::Error::General(message)) => RegistryFault::Tls(message.clone()),
             Some(_) => RegistryFault::Tls(reason()),
             None => RegistryFault::Network(reason()),
@@ -142,7 +144,8 @@ impl RegistryFault {
     }
 }
 
-/// Returns the cause of an error. Unlike [`Error::source`], does not skip the error that an [`io::Error`] wraps.
+/// Returns the cause of an error. Unlike [`Error::source`], does not skip the error that an
+/// [`io::Error`] wraps.
 fn inner_error<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a (dyn Error + 'static)> {
     match error.downcast_ref::<io::Error>() {
         Some(error) => Some(error.get_ref()?),
@@ -178,7 +181,8 @@ pub struct HostsError {
 pub(super) enum HostsFault {
     #[error("{path}: {error}")]
     Read { path: PathBuf, error: io::Error },
-    /// Keeps only the parser's message. The full error quotes the line, which may contain a secret header.
+    /// Keeps only the parser's message. The full error quotes the line, which may contain a secret
+    /// header.
     #[error("{path}: {message}")]
     Syntax { path: PathBuf, message: String },
     #[error("{address}: {error}")]

@@ -1,6 +1,7 @@
 //! The settings of registry hosts, in containerd's `hosts.toml` format.
 //!
-//! The key `token_services` is an addition: it lists hosts in other domains that may receive the credentials.
+//! The key `token_services` is an addition: it lists hosts in other domains that may receive the
+//! credentials.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -23,8 +24,8 @@ const DOCKER_HUB_SERVER: &str = "https://registry-1.docker.io";
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Capability {
-    /// The host may be asked which manifest a tag points to. Give this capability only to trusted hosts, because the
-    /// answer cannot be verified against a known digest.
+    /// The host may be asked which manifest a tag points to. Give this capability only to trusted
+    /// hosts, because the answer cannot be verified against a known digest.
     Resolve,
     Pull,
     Push,
@@ -64,8 +65,8 @@ struct HostsFile {
 struct Section {
     capabilities: Option<Vec<Capability>>,
     ca: Option<List<PathBuf>>,
-    /// The TLS client certificates. Each entry is either one file that holds both the certificate and its key, or a
-    /// certificate file and a key file.
+    /// The TLS client certificates. Each entry is either one file that holds both the certificate
+    /// and its key, or a certificate file and a key file.
     client: Option<List<List<PathBuf>>>,
     skip_verify: bool,
     override_path: bool,
@@ -122,8 +123,8 @@ fn default_server(config: &ImagesConfig, host: &str) -> String {
 
 /// Returns the file for `host` and its directory, or the defaults if there is no file.
 fn read_file(hosts_dir: Option<&Path>, host: &str) -> Result<(PathBuf, HostsFile), HostsFault> {
-    // Like containerd, also accept a directory named `HOST_PORT_` instead of `HOST:PORT`, for file systems that do not
-    // allow colons in names.
+    // Like containerd, also accept a directory named `HOST_PORT_` instead of `HOST:PORT`, for file
+    // systems that do not allow colons in names.
     let portable_name = host.rsplit_once(':').map(|(name, port)| format!("{name}_{port}_"));
     let names = portable_name.as_deref().into_iter().chain([host, "_default"]);
     for directory in names.filter_map(|name| Some(hosts_dir?.join(name))) {
@@ -163,8 +164,9 @@ impl Section {
         let port = url.port().map(|port| format!(":{port}")).unwrap_or_default();
         let host =
             normalize_registry_host(&format!("{}{port}", url.host_str().unwrap_or_default()));
-        // Decide whether this host is the registry itself or a mirror. Comparing only `host` is not enough: URL parsing
-        // removed a default port such as `:443` from it, but `registry` may include that port.
+        // Decide whether this host is the registry itself or a mirror. Comparing only `host` is not
+        // enough: URL parsing removed a default port such as `:443` from it, but `registry` may
+        // include that port.
         let is_registry = address == registry || host == registry;
         Ok(HostSettings {
             may_use_http: !has_scheme && is_loopback(&url),

@@ -15,8 +15,8 @@ use crate::manifest::quote;
 /// Size limit of a token service's response. Tokens with a certificate chain have a few KiB.
 const TOKEN_RESPONSE_BYTES_MAX: u64 = 64 << 10;
 
-/// The authentication state for one registry or mirror: the `Authorization` header from the last login, and whether
-/// that login used credentials.
+/// The authentication state for one registry or mirror: the `Authorization` header from the last
+/// login, and whether that login used credentials.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct Session {
     pub(super) authorization: Option<HeaderValue>,
@@ -28,8 +28,8 @@ enum LoginState {
     #[default]
     Anonymous,
     Authenticated,
-    /// Credentials exist but were not sent, because the registry named a token service in another domain, which is not
-    /// trusted.
+    /// Credentials exist but were not sent, because the registry named a token service in another
+    /// domain, which is not trusted.
     Withheld {
         service: String,
     },
@@ -53,7 +53,8 @@ impl Session {
 }
 
 impl Endpoint {
-    /// Logs in with the method that the `WWW-Authenticate` header of the response `unauthorized` asks for.
+    /// Logs in with the method that the `WWW-Authenticate` header of the response `unauthorized`
+    /// asks for.
     pub(super) async fn login(&self, unauthorized: &Response) -> Result<Session, RegistryFault> {
         let challenge =
             Challenge::find(unauthorized.headers()).ok_or(RegistryFault::LoginRequired)?;
@@ -93,9 +94,10 @@ impl Endpoint {
         Ok(session)
     }
 
-    /// Returns whether a token from the token service `service` may be sent on to the registry. The service must use
-    /// HTTPS or be trusted. Otherwise a hostile registry could obtain the machine's cloud tokens by naming the cloud's
-    /// metadata service, which uses plain HTTP, as its token service.
+    /// Returns whether a token from the token service `service` may be sent on to the registry. The
+    /// service must use HTTPS or be trusted. Otherwise a hostile registry could obtain the
+    /// machine's cloud tokens by naming the cloud's metadata service, which uses plain HTTP, as its
+    /// token service.
     fn may_forward_token(&self, service: &Url) -> bool {
         service.scheme() == "https" || self.trusts(service.host_str().unwrap_or_default())
     }
@@ -123,8 +125,8 @@ impl Endpoint {
             Some(Credentials::Password { user, password }) => {
                 secret_headers.insert(AUTHORIZATION, basic_auth_header(&user, &password)?);
             }
-            // For a refresh token, OAuth 2 expects the parameters in a POST form. Do not follow redirects, which
-            // would send the token to their target.
+            // For a refresh token, OAuth 2 expects the parameters in a POST form. Do not follow
+            // redirects, which would send the token to their target.
             Some(Credentials::RefreshToken(token)) => {
                 request_url.query_pairs_mut().extend_pairs([
                     ("grant_type", "refresh_token"),
@@ -164,8 +166,9 @@ fn sensitive_header(value: String) -> Result<HeaderValue, RegistryFault> {
     Ok(value)
 }
 
-/// Returns whether `service` lies in the registry's parent domain, as `auth.docker.io` does for `registry-1.docker.io`.
-/// A top-level domain, or a public suffix such as `co.uk`, does not count as a parent.
+/// Returns whether `service` lies in the registry's parent domain, as `auth.docker.io` does for
+/// `registry-1.docker.io`. A top-level domain, or a public suffix such as `co.uk`, does not count
+/// as a parent.
 fn is_same_domain(registry: &str, service: &str) -> bool {
     let is_registrable = |domain: &&str| match Vec::from_iter(domain.split('.'))[..] {
         [_] => false,

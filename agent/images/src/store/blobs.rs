@@ -1,4 +1,5 @@
-//! Downloaded blobs. A blob stays on disk until it is unpacked, so that an interrupted download can resume.
+//! Downloaded blobs. A blob stays on disk until it is unpacked, so that an interrupted download can
+//! resume.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Seek, Write};
@@ -15,10 +16,10 @@ use crate::manifest::Descriptor;
 
 const READ_BUFFER_BYTES: usize = 256 << 10;
 
-/// Identifies a blob together with the registry host that serves it, so that pulls from different hosts never share a
-/// download. If they did, a malicious registry could corrupt the partial download of another registry's private blob.
-/// It could also steal that blob: it would list the blob in its own image, and supply only the last byte that the
-/// partial download lacks.
+/// Identifies a blob together with the registry host that serves it, so that pulls from different
+/// hosts never share a download. If they did, a malicious registry could corrupt the partial
+/// download of another registry's private blob. It could also steal that blob: it would list the
+/// blob in its own image, and supply only the last byte that the partial download lacks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Origin(Digest);
 
@@ -28,8 +29,9 @@ impl Origin {
     }
 }
 
-/// A shared handle to the download file of a layer. Garbage collection keeps the file while a pull has this handle. A
-/// pull holds the mutex while it downloads or unpacks the file, so other pulls wait for its result.
+/// A shared handle to the download file of a layer. Garbage collection keeps the file while a pull
+/// has this handle. A pull holds the mutex while it downloads or unpacks the file, so other pulls
+/// wait for its result.
 pub(crate) type Blob = Arc<Mutex<BlobFile>>;
 
 /// The file of a blob. All methods block.
@@ -44,8 +46,8 @@ impl BlobFile {
         Arc::new(Mutex::new(BlobFile { path, hasher: None }))
     }
 
-    /// Parses the name of a blob's file, `ORIGIN.NUMBER`. The number makes each name unique, so that a new download of
-    /// a blob can start while the blob's old file is still being deleted.
+    /// Parses the name of a blob's file, `ORIGIN.NUMBER`. The number makes each name unique, so
+    /// that a new download of a blob can start while the blob's old file is still being deleted.
     pub(super) fn parse_name(path: &Path) -> Option<(Origin, u64)> {
         let (origin, number) = path.file_name()?.to_str()?.split_once('.')?;
         Some((Origin(Digest::from_hex(origin).ok()?), number.parse().ok()?))
@@ -55,7 +57,8 @@ impl BlobFile {
         &self.path
     }
 
-    /// Returns the length and the digest of the content so far. The first call reads the whole file.
+    /// Returns the length and the digest of the content so far. The first call reads the whole
+    /// file.
     pub(crate) fn length_and_digest(&mut self) -> Result<(u64, Digest), StoreError> {
         let hasher = self.take_hasher()?;
         let hasher = self.hasher.insert(hasher);
@@ -112,8 +115,8 @@ fn hash(file: File) -> io::Result<Hasher> {
 }
 
 impl ImageStore {
-    /// Writes a download whose digest is unknown, and which therefore cannot be shared or resumed. Returns the file and
-    /// its length. The file has no name, so closing it frees its space.
+    /// Writes a download whose digest is unknown, and which therefore cannot be shared or resumed.
+    /// Returns the file and its length. The file has no name, so closing it frees its space.
     pub(crate) fn unnamed_file(
         &self,
         chunks: impl Iterator<Item = impl AsRef<[u8]>>,
@@ -131,8 +134,8 @@ impl ImageStore {
         written.map_err(StoreError::io("write", &path))
     }
 
-    /// Returns the handle to a blob's download file, which protects the file from garbage collection. Does no I/O: the
-    /// file is created on first use.
+    /// Returns the handle to a blob's download file, which protects the file from garbage
+    /// collection. Does no I/O: the file is created on first use.
     pub(crate) fn blob(&self, origin: Origin) -> Blob {
         let mut index = self.index.lock();
         let entry = index.blobs.entry(origin).or_insert_with(|| {

@@ -14,18 +14,20 @@ use crate::image::{Content, Image, ImageKey};
 use crate::image_config::ImageConfig;
 use crate::reference::Reference;
 
-/// Maximum number of tags, and of accepted task credentials, to remember per image. Beyond this limit the oldest are
-/// forgotten, so a later pull that uses them misses the cache and contacts the registry.
+/// Maximum number of tags, and of accepted task credentials, to remember per image. Beyond this
+/// limit the oldest are forgotten, so a later pull that uses them misses the cache and contacts the
+/// registry.
 const TAGS_MAX: usize = 64;
 const CREDENTIALS_MAX: usize = 64;
 
-/// Identifies the credentials that an image pull uses for the registry. A cached private image is served only to
-/// requests with credentials that the registry has accepted for that image and for the same role. So a role cannot use
-/// revoked credentials just because another role has used them earlier.
+/// Identifies the credentials that an image pull uses for the registry. A cached private image is
+/// served only to requests with credentials that the registry has accepted for that image and for
+/// the same role. So a role cannot use revoked credentials just because another role has used them
+/// earlier.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Access {
-    /// The request has no task credentials. It reads anonymously or with the agent's own credentials, which every task
-    /// may use.
+    /// The request has no task credentials. It reads anonymously or with the agent's own
+    /// credentials, which every task may use.
     Public,
     /// The credentials and the role of a task, identified by their digest.
     Task(Digest),
@@ -50,13 +52,14 @@ pub struct ImageSummary {
     pub size_bytes: u64,
     /// Time at which the image was last requested or released.
     pub last_used_unix_secs: u64,
-    /// True if the image is in use, for example by a container, so that garbage collection cannot remove it.
+    /// True if the image is in use, for example by a container, so that garbage collection cannot
+    /// remove it.
     pub in_use: bool,
 }
 
 impl ImageStore {
-    /// Looks up an image in the cache, without any I/O. Finds the image only if it was pulled before without task
-    /// credentials, or with the task credentials that `access` identifies.
+    /// Looks up an image in the cache, without any I/O. Finds the image only if it was pulled
+    /// before without task credentials, or with the task credentials that `access` identifies.
     pub(crate) fn cached_image(&self, reference: &Arc<Reference>, access: Access) -> Option<Image> {
         let mut index = self.index.lock();
         let entry = index.find(reference).filter(|entry| entry.admits(access))?;
@@ -64,15 +67,16 @@ impl ImageStore {
         Some(Image::new(reference.clone(), entry.content.clone()))
     }
 
-    /// Returns a stored image and protects it from garbage collection. Checks no credentials, so the caller must just
-    /// have fetched the image's manifest, which proves that the requester may read the image.
+    /// Returns a stored image and protects it from garbage collection. Checks no credentials, so
+    /// the caller must just have fetched the image's manifest, which proves that the requester may
+    /// read the image.
     pub(crate) fn content(&self, key: &ImageKey) -> Option<Arc<Content>> {
         Some(self.index.lock().images.get(key)?.content.clone())
     }
 
-    /// Stores a pulled image: syncs its new layers to disk, writes the database records of the layers and the image,
-    /// and points the reference's tag to the image. If any record changed, also returns a `Ticket`, with which the
-    /// caller can wait until the records are on disk.
+    /// Stores a pulled image: syncs its new layers to disk, writes the database records of the
+    /// layers and the image, and points the reference's tag to the image. If any record changed,
+    /// also returns a `Ticket`, with which the caller can wait until the records are on disk.
     pub(crate) fn commit(
         &self,
         reference: Arc<Reference>,
@@ -95,7 +99,8 @@ impl ImageStore {
         Ok((Image::new(reference, content), ticket))
     }
 
-    /// Replaces an outdated configuration. The record is not synced, because the configuration can be read again.
+    /// Replaces an outdated configuration. The record is not synced, because the configuration can
+    /// be read again.
     pub(crate) fn refresh_config(
         &self,
         key: &ImageKey,
@@ -142,8 +147,9 @@ impl Index {
         entries.all(|entry| entry.is_durable)
     }
 
-    /// Adds an image to the index, unless it is there already, and lets requests with the credentials `access` use it.
-    /// The image's layers must already be synced to disk. Returns the content that the index now holds.
+    /// Adds an image to the index, unless it is there already, and lets requests with the
+    /// credentials `access` use it. The image's layers must already be synced to disk. Returns the
+    /// content that the index now holds.
     fn add_image(
         &mut self,
         content: Arc<Content>,

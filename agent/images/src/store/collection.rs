@@ -1,7 +1,7 @@
 //! Garbage collection.
 //!
-//! *Leftovers* are the blobs and layers of pulls that did not finish. They are removed first, then images and cached
-//! files in the order of their last use, as far as `retention` allows.
+//! *Leftovers* are the blobs and layers of pulls that did not finish. They are removed first, then
+//! images and cached files in the order of their last use, as far as `retention` allows.
 
 use std::error::Error;
 
@@ -26,8 +26,8 @@ impl ImageStore {
         self.paths.space()
     }
 
-    /// Removes expired data, and old data if writing `extra_bytes` would leave less than the configured `disk_headroom`.
-    /// Errors are logged instead of returned.
+    /// Removes expired data, and old data if writing `extra_bytes` would leave less than the
+    /// configured `disk_headroom`. Errors are logged instead of returned.
     pub(crate) fn collect(&self, extra_bytes: u64) {
         let missing_bytes = || Ok(self.retention.missing_bytes(self.space()?, extra_bytes));
         log_removal(self.free(missing_bytes, Recent::Keep, &[]));
@@ -73,7 +73,8 @@ impl ImageStore {
         Ok(())
     }
 
-    /// Removes the given blobs and layers, unless an image or a pull still uses them. Logs a failure.
+    /// Removes the given blobs and layers, unless an image or a pull still uses them. Logs a
+    /// failure.
     pub(crate) fn discard(&self, blobs: &[Origin], layers: &[Digest]) {
         let mut removal = Removal::new(self);
         blobs.iter().for_each(|origin| removal.remove_blob(*origin));

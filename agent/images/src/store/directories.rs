@@ -1,5 +1,5 @@
-//! Cached directories, which containers mount. They are indexed and collected like cached files, but their leases are
-//! stored.
+//! Cached directories, which containers mount. They are indexed and collected like cached files,
+//! but their leases are stored.
 
 use std::fs;
 use std::io::ErrorKind;

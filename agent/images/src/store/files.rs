@@ -14,8 +14,8 @@ use super::records::{FILES, FileRecord, encode};
 use super::{CacheError, ImageStore, StoreError};
 use crate::digest::Digest;
 
-/// Interval at which a caller checks for its own cancellation while it waits for another caller's download. The end of
-/// the download wakes the caller immediately.
+/// Interval at which a caller checks for its own cancellation while it waits for another caller's
+/// download. The end of the download wakes the caller immediately.
 const CANCEL_CHECK: Duration = Duration::from_millis(250);
 
 /// A complete file in the cache. Garbage collection keeps it while this value or a clone exists.
@@ -56,8 +56,8 @@ impl CachedFile {
     }
 }
 
-/// A guard that lets only one caller write the cached file of a key. Dropping it wakes the callers that wait for
-/// the key.
+/// A guard that lets only one caller write the cached file of a key. Dropping it wakes the callers
+/// that wait for the key.
 struct WriteGuard<'a> {
     store: &'a ImageStore,
     key: Digest,
@@ -77,11 +77,13 @@ impl ImageStore {
         is_cancelled: &dyn Fn() -> bool,
         fill: impl FnOnce(&File) -> Result<(), E>,
     ) -> Result<CachedFile, CacheError<E>> {
-        // Keep only a digest of the key, because a key is typically a URL, which may contain a token.
+        // Keep only a digest of the key, because a key is typically a URL, which may contain a
+        // token.
         self.find_or_create(Digest::of(key), is_cancelled, || self.create_file(fill))
     }
 
-    /// Returns the file or directory of `key`. Only one caller at a time runs `create` for a missing key.
+    /// Returns the file or directory of `key`. Only one caller at a time runs `create` for a
+    /// missing key.
     pub(super) fn find_or_create<E>(
         &self,
         key: Digest,
@@ -128,8 +130,8 @@ impl ImageStore {
         fill(&file).map_err(CacheError::Fill)?;
         let synced = file.sync_all().and_then(|()| file.metadata());
         let metadata = synced.map_err(StoreError::io("sync", &partial.path))?;
-        // The rename needs no sync. If a power loss undoes it, the store finds no file when it is next opened, and
-        // deletes the file's record.
+        // The rename needs no sync. If a power loss undoes it, the store finds no file when it is
+        // next opened, and deletes the file's record.
         partial.publish(&path)?;
         Ok(CachedFile::new(number, path, metadata.len()))
     }

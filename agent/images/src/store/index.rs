@@ -11,8 +11,8 @@ use crate::digest::Digest;
 use crate::image::{Content, Image, ImageKey};
 use crate::reference::Reference;
 
-/// The in-memory index of the store. Its size is bounded, because garbage collection limits the number of unused
-/// entries.
+/// The in-memory index of the store. Its size is bounded, because garbage collection limits the
+/// number of unused entries.
 #[derive(Default)]
 pub(super) struct Index {
     /// Layers by ChainID.
@@ -23,10 +23,11 @@ pub(super) struct Index {
     pub(super) files: HashMap<Digest, FileEntry>,
     /// The keys of the cached files that are being written.
     pub(super) filling: HashSet<Digest>,
-    /// The images that each holder, such as a container, protects from garbage collection. These leases are stored on
-    /// disk, so they survive a restart.
+    /// The images that each holder, such as a container, protects from garbage collection. These
+    /// leases are stored on disk, so they survive a restart.
     pub(super) leases: BTreeMap<String, Vec<Image>>,
-    /// The cached directory of each holder, with the digest of its key. These leases survive a restart too.
+    /// The cached directory of each holder, with the digest of its key. These leases survive a
+    /// restart too.
     pub(super) directory_leases: BTreeMap<String, (Digest, CachedFile)>,
 }
 
@@ -41,14 +42,16 @@ pub(super) struct LayerEntry {
 
 pub(super) struct ImageEntry {
     pub(super) content: Arc<Content>,
-    /// The tags that point to this image. `None` stands for a local source that was named without a tag.
+    /// The tags that point to this image. `None` stands for a local source that was named without a
+    /// tag.
     pub(super) tags: Vec<Option<String>>,
     /// True if the image was pulled without the credentials of a task.
     pub(super) is_public: bool,
     /// Digests of the task credentials that the registry accepted. They are never written to disk.
     pub(super) credentials: Vec<Digest>,
     pub(super) last_used_micros: u64,
-    /// Number of new images of the same repository since the last use, or since the store was opened.
+    /// Number of new images of the same repository since the last use, or since the store was
+    /// opened.
     pub(super) successors: u32,
 }
 
@@ -85,8 +88,8 @@ impl Index {
     }
 }
 
-/// Returns whether `item` is in use, which means that a clone of the `Arc` exists besides the clone in the index.
-/// Garbage collection must keep such an item.
+/// Returns whether `item` is in use, which means that a clone of the `Arc` exists besides the clone
+/// in the index. Garbage collection must keep such an item.
 pub(super) fn is_leased<T>(item: &Arc<T>) -> bool {
     Arc::strong_count(item) > 1
 }

@@ -1,5 +1,5 @@
-//! Unpacked layers. Other pulls can use a new layer immediately, but the layer is recorded in the database only when
-//! the whole image has been pulled.
+//! Unpacked layers. Other pulls can use a new layer immediately, but the layer is recorded in the
+//! database only when the whole image has been pulled.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,8 +11,9 @@ use super::paths::{TemporaryPath, delete};
 use super::{ImageStore, StoreError};
 use crate::digest::Digest;
 
-/// Maximum number of origins (registry blobs known to contain the layer) to remember per layer. Beyond this limit the
-/// oldest origin is forgotten, so a later pull of that blob downloads it again.
+/// Maximum number of origins (registry blobs known to contain the layer) to remember per layer.
+/// Beyond this limit the oldest origin is forgotten, so a later pull of that blob downloads it
+/// again.
 const ORIGINS_MAX: usize = 16;
 
 /// A complete and verified layer.
@@ -23,14 +24,15 @@ pub(crate) struct Layer {
 }
 
 impl ImageStore {
-    /// Returns a stored layer and protects it from garbage collection. Checks no permissions: before giving the layer
-    /// to a requester, the caller must verify that the requester can obtain the same content from its source.
+    /// Returns a stored layer and protects it from garbage collection. Checks no permissions:
+    /// before giving the layer to a requester, the caller must verify that the requester can obtain
+    /// the same content from its source.
     pub(crate) fn layer(&self, chain_id: Digest) -> Option<Arc<Layer>> {
         Some(self.index.lock().layers.get(&chain_id)?.layer.clone())
     }
 
-    /// Returns a stored layer and protects it from garbage collection, but only if the registry blob `origin` was
-    /// verified earlier to contain this layer.
+    /// Returns a stored layer and protects it from garbage collection, but only if the registry
+    /// blob `origin` was verified earlier to contain this layer.
     pub(crate) fn layer_from(&self, chain_id: Digest, origin: Origin) -> Option<Arc<Layer>> {
         let index = self.index.lock();
         let entry = index.layers.get(&chain_id).filter(|entry| entry.origins.contains(&origin))?;
@@ -48,7 +50,8 @@ impl ImageStore {
         layers.iter().map(|layer| self.paths.layer(layer.number)).collect()
     }
 
-    /// Creates a layer. `unpack` fills a temporary directory, verifies the content and returns its size in bytes.
+    /// Creates a layer. `unpack` fills a temporary directory, verifies the content and returns its
+    /// size in bytes.
     pub(crate) fn create_layer<E: From<StoreError>>(
         &self,
         chain_id: Digest,

@@ -1,5 +1,5 @@
-//! Persistent leases: records that protect a container's images and cached directory from garbage collection, even
-//! across a restart of the agent.
+//! Persistent leases: records that protect a container's images and cached directory from garbage
+//! collection, even across a restart of the agent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
@@ -14,8 +14,8 @@ use super::records::{LEASES, LeaseRecord, encode};
 use super::{ImageStore, StoreError};
 use crate::image::Image;
 
-/// Maximum time to wait until the record that protects a holder's images (its lease) is written. The write can take
-/// long if the disk is full or slow.
+/// Maximum time to wait until the record that protects a holder's images (its lease) is written.
+/// The write can take long if the disk is full or slow.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl ImageStore {
@@ -32,7 +32,8 @@ impl ImageStore {
         self.write_lease(holder, index, batch)
     }
 
-    /// Stores a lease that is in the `index`, and waits without the lock. A failure ends the holder's leases.
+    /// Stores a lease that is in the `index`, and waits without the lock. A failure ends the
+    /// holder's leases.
     pub(super) fn write_lease(
         &self,
         holder: &str,
@@ -81,8 +82,8 @@ impl ImageStore {
         }
     }
 
-    /// Ends the leases of all holders (such as containers) that are not in `live`, so that their images can be garbage
-    /// collected. Returns the images of each remaining holder.
+    /// Ends the leases of all holders (such as containers) that are not in `live`, so that their
+    /// images can be garbage collected. Returns the images of each remaining holder.
     pub(crate) fn retain_leases(&self, live: &BTreeSet<String>) -> BTreeMap<String, Vec<Image>> {
         let mut leases = self.index.lock().leases.clone();
         for holder in self.index.lock().directory_leases.keys() {

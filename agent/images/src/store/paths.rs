@@ -10,8 +10,8 @@ use super::StoreError;
 
 pub(crate) const LAYERS_DIR: &str = "layers";
 
-/// Disk space that pulls leave free for the agent's records and for running tasks. The reserve is at most an eighth of
-/// the file system's size.
+/// Disk space that pulls leave free for the agent's records and for running tasks. The reserve is
+/// at most an eighth of the file system's size.
 const RESERVE_BYTES: u64 = 256 << 20;
 const RESERVE_SHARE: u64 = 8;
 
@@ -66,7 +66,8 @@ impl Paths {
     }
 }
 
-/// A layer or file under a temporary name, because it is being written or deleted. Dropping this value deletes it.
+/// A layer or file under a temporary name, because it is being written or deleted. Dropping this
+/// value deletes it.
 pub(super) struct TemporaryPath {
     pub(super) path: PathBuf,
 }
@@ -77,7 +78,8 @@ impl TemporaryPath {
         TemporaryPath { path: final_path.with_extension("partial") }
     }
 
-    /// Renames the file or layer at `final_path` to its temporary name, in preparation for deleting it.
+    /// Renames the file or layer at `final_path` to its temporary name, in preparation for deleting
+    /// it.
     pub(super) fn retire(final_path: &Path) -> Result<TemporaryPath, StoreError> {
         let partial = TemporaryPath::of(final_path);
         match fs::rename(final_path, &partial.path) {
@@ -97,8 +99,8 @@ impl Drop for TemporaryPath {
     }
 }
 
-/// Deletes a file or a directory tree, if it exists. A failure is only logged, because leftover files are deleted again
-/// when the store is next opened.
+/// Deletes a file or a directory tree, if it exists. A failure is only logged, because leftover
+/// files are deleted again when the store is next opened.
 pub(super) fn delete(path: &Path) {
     let deleted = fs::symlink_metadata(path).and_then(|metadata| {
         if metadata.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }

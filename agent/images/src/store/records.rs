@@ -14,8 +14,8 @@ use crate::users::Accounts;
 pub(super) const LAYERS: &str = "layers";
 /// Column family that maps `LOCATION@DIGEST` to an [`ImageRecord`].
 pub(super) const IMAGES: &str = "images";
-/// Column family that maps `LOCATION@DIGEST` to the time of the image's last use. The time is stored separately,
-/// because it changes far more often than the image's record.
+/// Column family that maps `LOCATION@DIGEST` to the time of the image's last use. The time is
+/// stored separately, because it changes far more often than the image's record.
 pub(super) const USES: &str = "uses";
 /// Column family that maps a lease holder to a list of [`LeaseRecord`]s.
 pub(super) const LEASES: &str = "leases";
@@ -69,9 +69,9 @@ pub(super) fn encode(record: &impl Serialize) -> Vec<u8> {
     )
 }
 
-/// Passes each record of the RocksDB column family `family` to `restore`. If a record cannot be decoded, or `restore`
-/// returns `None`, adds the record's deletion to the batch `stale`. The data of such a record is downloaded again when
-/// it is needed.
+/// Passes each record of the RocksDB column family `family` to `restore`. If a record cannot be
+/// decoded, or `restore` returns `None`, adds the record's deletion to the batch `stale`. The data
+/// of such a record is downloaded again when it is needed.
 pub(super) fn load<T: DeserializeOwned>(
     records: &Store,
     family: &'static str,

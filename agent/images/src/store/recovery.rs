@@ -24,11 +24,12 @@ use crate::image::{Content, Image, ImageKey};
 use crate::image_config::CONFIG_VERSION;
 use crate::reference::Reference;
 
-/// Reserves the directory `layers/0` for the containerizer, which creates a layer with the containers' mount points
-/// there. The store never uses or deletes that directory.
+/// Reserves the directory `layers/0` for the containerizer, which creates a layer with the
+/// containers' mount points there. The store never uses or deletes that directory.
 const RESERVED_LAYER: u64 = 0;
 
-/// Mode of the store's directory. Layers contain setuid programs and private data, so only root may access them.
+/// Mode of the store's directory. Layers contain setuid programs and private data, so only root may
+/// access them.
 const ROOT_MODE: u32 = 0o700;
 
 impl ImageStore {
@@ -46,8 +47,8 @@ impl ImageStore {
         }
         fs::set_permissions(&paths.root, Permissions::from_mode(ROOT_MODE))
             .map_err(StoreError::io("set the mode of", &paths.root))?;
-        // Opening the database takes a lock that keeps other processes out of the store, so open it before deleting
-        // anything.
+        // Opening the database takes a lock that keeps other processes out of the store, so open it
+        // before deleting anything.
         let records = Store::open(&paths.records, &layout())
             .map_err(|error| StoreError::Open(Arc::new(error)))?;
 
@@ -59,8 +60,8 @@ impl ImageStore {
         };
         let stale = recovery.load(&records)?;
         if !stale.is_empty() {
-            // Sync the deletion of the stale records now. New layers and files may reuse the numbered paths that these
-            // records name, so a power loss must not restore the records.
+            // Sync the deletion of the stale records now. New layers and files may reuse the
+            // numbered paths that these records name, so a power loss must not restore the records.
             records.write_and_sync(stale)?;
         }
         recovery.sweep()?;
@@ -91,8 +92,8 @@ struct Recovery<'a> {
 }
 
 impl Recovery<'_> {
-    /// Builds the in-memory index from the database. Returns a write batch that deletes the records that are unreadable
-    /// or whose files are missing.
+    /// Builds the in-memory index from the database. Returns a write batch that deletes the records
+    /// that are unreadable or whose files are missing.
     fn load(&mut self, records: &Store) -> Result<Batch, StoreError> {
         let mut stale = Batch::new();
         load(records, LAYERS, &mut stale, |key, record| self.restore_layer(key, record))?;
@@ -175,8 +176,8 @@ impl Recovery<'_> {
         Some(())
     }
 
-    /// Deletes layer directories and cached files that have no record in the database. Adds partial downloads to the
-    /// index, so that pulls can resume them.
+    /// Deletes layer directories and cached files that have no record in the database. Adds partial
+    /// downloads to the index, so that pulls can resume them.
     fn sweep(&mut self) -> Result<(), StoreError> {
         let layers = self.index.layers.values().map(|entry| entry.layer.number);
         let layers = layers.chain([RESERVED_LAYER]).map(|number| self.paths.layer(number));
@@ -204,8 +205,8 @@ impl Recovery<'_> {
     }
 }
 
-/// Returns `Some` if `path` exists. An I/O error counts as "exists", so that a failing disk does not cause records to
-/// be deleted.
+/// Returns `Some` if `path` exists. An I/O error counts as "exists", so that a failing disk does
+/// not cause records to be deleted.
 fn require_exists(path: &Path) -> Option<()> {
     path.try_exists().unwrap_or(true).then_some(())
 }

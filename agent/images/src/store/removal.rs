@@ -19,18 +19,21 @@ use crate::digest::Digest;
 use crate::image::ImageKey;
 use crate::reference::Reference;
 
-/// Time for which the blobs and layers of unfinished pulls are kept, so that a restarted task can resume its pull.
+/// Time for which the blobs and layers of unfinished pulls are kept, so that a restarted task can
+/// resume its pull.
 const LEFTOVER_MICROS: u64 = 3600 * 1_000_000;
 
-/// If the index has more blobs or more layers than this, garbage collection removes the data left by unfinished pulls
-/// without waiting for it to expire. This bounds the index's memory.
+/// If the index has more blobs or more layers than this, garbage collection removes the data left
+/// by unfinished pulls without waiting for it to expire. This bounds the index's memory.
 const LEFTOVER_THRESHOLD: usize = 50_000;
 
-/// Number of images, or of cached files, beyond which the oldest are removed. It bounds the index's memory.
+/// Number of images, or of cached files, beyond which the oldest are removed. It bounds the index's
+/// memory.
 const IMAGES_MAX: usize = 1_000;
 const FILES_MAX: usize = 50_000;
 
-/// Maximum RAM for the metadata of all unused images. A thousand typical images need less than a quarter of this limit.
+/// Maximum RAM for the metadata of all unused images. A thousand typical images need less than a
+/// quarter of this limit.
 const UNUSED_BYTES_MAX: usize = 64 << 20;
 
 enum Candidate {
@@ -75,10 +78,10 @@ impl Removal<'_> {
         layers.into_iter().for_each(|chain_id| self.remove_layer(chain_id));
     }
 
-    /// Limits the RAM that the metadata of unused images takes, by removing images until the total is within
-    /// [`UNUSED_BYTES_MAX`]. The images with the largest metadata go first, so that a tenant who pulls images with huge
-    /// configurations cannot evict other tenants' images. Images that are excluded from garbage collection count
-    /// towards the total, but are never removed.
+    /// Limits the RAM that the metadata of unused images takes, by removing images until the total
+    /// is within [`UNUSED_BYTES_MAX`]. The images with the largest metadata go first, so that a
+    /// tenant who pulls images with huge configurations cannot evict other tenants' images. Images
+    /// that are excluded from garbage collection count towards the total, but are never removed.
     pub(super) fn remove_largest_in_memory(&mut self, excluded: &[Reference]) {
         let contents = self.index.images.values().map(|entry| &entry.content);
         let unused = contents.filter(|content| !is_leased(content));
@@ -98,8 +101,8 @@ impl Removal<'_> {
         }
     }
 
-    /// Returns the images that garbage collection may remove: those that are not in use, and are listed neither in the
-    /// configuration's `excluded_images` nor in `excluded`.
+    /// Returns the images that garbage collection may remove: those that are not in use, and are
+    /// listed neither in the configuration's `excluded_images` nor in `excluded`.
     fn removable_images(
         &mut self,
         excluded: &[Reference],
@@ -112,7 +115,8 @@ impl Removal<'_> {
         images.filter(move |(key, entry)| !is_leased(&entry.content) && !excluded.contains(key))
     }
 
-    /// Removes the expired images and cached files, and then further ones until `missing_bytes` are freed.
+    /// Removes the expired images and cached files, and then further ones until `missing_bytes` are
+    /// freed.
     pub(super) fn remove_least_recently_used(
         &mut self,
         missing_bytes: u64,
@@ -140,7 +144,8 @@ impl Removal<'_> {
         }
     }
 
-    /// Returns the unused images and cached files with their age and their last use, in the order of their removal.
+    /// Returns the unused images and cached files with their age and their last use, in the order
+    /// of their removal.
     fn candidates(
         &mut self,
         excluded: &[Reference],
@@ -166,8 +171,8 @@ impl Removal<'_> {
         candidates
     }
 
-    /// Removes an image, and the layers that only this image uses. The caller must have checked that the image is not
-    /// in use.
+    /// Removes an image, and the layers that only this image uses. The caller must have checked
+    /// that the image is not in use.
     pub(super) fn remove_image(&mut self, key: &ImageKey) {
         let Some(entry) = self.index.images.remove(key) else { return };
         let layers = Vec::from_iter(entry.content.layers.iter().map(|layer| layer.chain_id));
@@ -207,7 +212,8 @@ impl Removal<'_> {
         }
     }
 
-    /// Completes the removal: deletes the entries' database records, unlocks the index, and then deletes their files.
+    /// Completes the removal: deletes the entries' database records, unlocks the index, and then
+    /// deletes their files.
     pub(super) fn finish(self) -> Result<PruneSummary, StoreError> {
         let Removal { store, index, batch, layers, blobs, files, mut removed } = self;
         let written = if batch.is_empty() { Ok(()) } else { store.records.write(batch) };
@@ -225,9 +231,10 @@ impl Removal<'_> {
     }
 }
 
-/// Deletes directories of `parent`. A crash can undo the deletion of a database record, and that record must then not
-/// point to a half-deleted directory. So this function renames the directories, and syncs the renames, before it
-/// deletes any content. Syncing the database instead could block forever on a full disk.
+/// Deletes directories of `parent`. A crash can undo the deletion of a database record, and that
+/// record must then not point to a half-deleted directory. So this function renames the
+/// directories, and syncs the renames, before it deletes any content. Syncing the database instead
+/// could block forever on a full disk.
 fn delete_directories(parent: &Path, directories: &[PathBuf]) -> Result<(), StoreError> {
     if directories.is_empty() {
         return Ok(());

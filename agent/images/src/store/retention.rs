@@ -4,20 +4,24 @@ use std::time::Duration;
 
 use super::Space;
 
-/// Garbage collection frees this multiple of the headroom, so that the disk does not stay at the level at which it starts.
+/// Garbage collection frees this multiple of the headroom, so that the disk does not stay at the
+/// level at which it starts.
 const TARGET_FACTOR: f64 = 1.5;
-/// Time for which an image counts as recently used. It covers a drain, a back-off, and the pause of a daily job.
+/// Time for which an image counts as recently used. It covers a drain, a back-off, and the pause of
+/// a daily job.
 const RECENT_IMAGE: Duration = Duration::from_secs(48 * 3600);
-/// The same for a cached file. It is shorter, because nothing shows that a deployment has replaced a file.
+/// The same for a cached file. It is shorter, because nothing shows that a deployment has replaced
+/// a file.
 const RECENT_FILE: Duration = Duration::from_secs(3600);
-/// Number of new images of a repository after which an image that stayed unused meanwhile counts as replaced. Otherwise
-/// frequent deployments would fill the disk with recent images.
+/// Number of new images of a repository after which an image that stayed unused meanwhile counts as
+/// replaced. Otherwise frequent deployments would fill the disk with recent images.
 const SUCCESSORS_MAX: u32 = 2;
-/// Time after the agent's start in which nothing expires. A machine can boot with a wrong clock, or after a long
-/// pause, and its apps then need their images.
+/// Time after the agent's start in which nothing expires. A machine can boot with a wrong clock, or
+/// after a long pause, and its apps then need their images.
 const EXPIRY_DELAY: Duration = Duration::from_secs(6 * 3600);
 
-/// The treatment of recently used images and cached files, which a restart may need while their source is down.
+/// The treatment of recently used images and cached files, which a restart may need while their
+/// source is down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Recent {
     Keep,

@@ -1,7 +1,8 @@
 //! Frees disk space for a pull while its data arrives.
 //!
-//! Space is freed only for bytes that have really arrived, because an untrusted registry can declare any size in
-//! manifests and tar headers. Otherwise a pull of a few bytes could evict the images of all other frameworks.
+//! Space is freed only for bytes that have really arrived, because an untrusted registry can
+//! declare any size in manifests and tar headers. Otherwise a pull of a few bytes could evict the
+//! images of all other frameworks.
 
 use std::io::{self, ErrorKind};
 
@@ -10,8 +11,8 @@ use super::ImageStore;
 /// Number of bytes that may be written between two checks of the free disk space.
 const STEP_BYTES: u64 = 1 << 20;
 
-/// Checks the free disk space during one download, or while one layer is unpacked. Runs garbage collection when the
-/// free space falls below the configured `disk_headroom`.
+/// Checks the free disk space during one download, or while one layer is unpacked. Runs garbage
+/// collection when the free space falls below the configured `disk_headroom`.
 pub(crate) struct SpaceGuard<'a> {
     store: &'a ImageStore,
     /// Number of bytes that may be written before the free disk space is checked again.
@@ -23,8 +24,8 @@ impl<'a> SpaceGuard<'a> {
         SpaceGuard { store, granted_bytes: 0 }
     }
 
-    /// Makes room for `bytes`, by removing unused images if necessary. Fails with [`ErrorKind::StorageFull`] if that is not
-    /// enough.
+    /// Makes room for `bytes`, by removing unused images if necessary. Fails with
+    /// [`ErrorKind::StorageFull`] if that is not enough.
     pub(crate) fn take(&mut self, bytes: u64) -> io::Result<()> {
         if bytes > self.granted_bytes {
             self.granted_bytes = bytes.max(STEP_BYTES);

@@ -16,7 +16,8 @@ use super::merged_view::Node;
 
 const DEFAULT_ACL: &[u8] = b"system.posix_acl_default";
 
-/// Linux's size limit for the value of an extended attribute, and for a file's list of attribute names.
+/// Linux's size limit for the value of an extended attribute, and for a file's list of attribute
+/// names.
 const XATTR_BYTES_MAX: usize = 64 << 10;
 
 /// The name and the value of an extended attribute.
@@ -59,19 +60,19 @@ impl Attributes {
         self.xattrs.iter().any(|(name, _)| name == DEFAULT_ACL)
     }
 
-    /// Sets the attributes of a regular file or a directory. The order matters: changing the owner clears the setuid
-    /// bit and `security.capability`.
+    /// Sets the attributes of a regular file or a directory. The order matters: changing the owner
+    /// clears the setuid bit and `security.capability`.
     pub(super) fn apply(&self, file: impl AsFd) -> Result<(), Errno> {
         fchown(&file, Some(Uid::from_raw(self.uid)), Some(Gid::from_raw(self.gid)))?;
         fchmod(&file, Mode::from_raw_mode(self.mode))?;
         for (name, value) in self.xattrs.iter().filter(|(name, _)| is_allowed(name)) {
             match fsetxattr(&file, &name[..], value, XattrFlags::empty()) {
-                // Ignore a file system that lacks extended attributes, as Docker does, so that the image stays
-                // usable.
+                // Ignore a file system that lacks extended attributes, as Docker does, so that the
+                // image stays usable.
                 Ok(()) | Err(Errno::NOTSUP) => {}
-                // ext4 returns ENOSPC not only on a full disk, but also if a file's extended attributes exceed one
-                // block. If the disk has space, report E2BIG instead, because ENOSPC would make the pull evict other
-                // images for nothing.
+                // ext4 returns ENOSPC not only on a full disk, but also if a file's extended
+                // attributes exceed one block. If the disk has space, report E2BIG instead, because
+                // ENOSPC would make the pull evict other images for nothing.
                 Err(Errno::NOSPC) if fstatvfs(&file)?.f_bavail > 0 => return Err(Errno::TOOBIG),
                 Err(errno) => return Err(errno),
             }
@@ -79,8 +80,8 @@ impl Attributes {
         set_modified(file, self.modified)
     }
 
-    /// Sets the attributes of a symbolic link, a pipe or a device. Works by name, because such files must not be
-    /// opened.
+    /// Sets the attributes of a symbolic link, a pipe or a device. Works by name, because such
+    /// files must not be opened.
     pub(super) fn apply_at(
         &self,
         directory: BorrowedFd<'_>,
@@ -96,8 +97,9 @@ impl Attributes {
     }
 }
 
-/// Returns whether an image may set the extended attribute `name`. Attributes that could affect the host are rejected:
-/// `trusted.overlay.*` redirects overlayfs lookups, and `security.*` holds the labels of security modules.
+/// Returns whether an image may set the extended attribute `name`. Attributes that could affect the
+/// host are rejected: `trusted.overlay.*` redirects overlayfs lookups, and `security.*` holds the
+/// labels of security modules.
 fn is_allowed(name: &[u8]) -> bool {
     matches!(name, b"security.capability" | b"system.posix_acl_access" | DEFAULT_ACL)
         || name.starts_with(b"user.") && !name.starts_with(b"user.overlay.")

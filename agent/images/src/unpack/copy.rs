@@ -27,11 +27,13 @@ pub struct DirectoryCopy<'a> {
 }
 
 impl DirectoryCopy<'_> {
-    /// Creates the copy, with owners, modes, times and `user.*` attributes, but without devices. No other process may
-    /// have access to the parent of `destination`. Returns false if the source is not a directory below `/`. Blocks.
+    /// Creates the copy, with owners, modes, times and `user.*` attributes, but without devices. No
+    /// other process may have access to the parent of `destination`. Returns false if the source is
+    /// not a directory below `/`. Blocks.
     ///
     /// # Errors
-    /// Fails if a file cannot be read or written, or on cancellation. The partial copy then remains.
+    /// Fails if a file cannot be read or written, or on cancellation. The partial copy then
+    /// remains.
     pub fn write_to(&self, destination: &Path) -> io::Result<bool> {
         match MergedView::new(self.layers.clone()).resolve(self.source)? {
             Some(node) if node.metadata.is_dir() && node.path.parent().is_some() => {
@@ -61,13 +63,15 @@ impl DirectoryCopy<'_> {
         }))
     }
 
-    /// Copies recursively; the unpacker has limited the depth. For each inode with several names, the directory `linked`
-    /// gets a hard link to its copy, named by the inode number. A table in memory would be unbounded.
+    /// Copies recursively; the unpacker has limited the depth. For each inode with several names,
+    /// the directory `linked` gets a hard link to its copy, named by the inode number. A table in
+    /// memory would be unbounded.
     fn copy(&self, node: &Node<'_>, to: &Path, linked: &Path) -> io::Result<()> {
         self.check_cancelled()?;
         let (metadata, mut attributes) = (&node.metadata, Attributes::of(node)?);
         [attributes.uid, attributes.gid] = [attributes.uid, attributes.gid].map(self.map_id);
-        // ACLs contain ids, which would name users of the host. File capabilities have no effect on a volume.
+        // ACLs contain ids, which would name users of the host. File capabilities have no effect on
+        // a volume.
         attributes.xattrs.retain(|(name, _)| name.starts_with(b"user."));
         let has_links = !metadata.is_dir() && metadata.nlink() > 1;
         let first = has_links.then(|| linked.join(metadata.ino().to_string()));

@@ -20,9 +20,9 @@ pub(super) struct Root {
     file: File,
 }
 
-/// An open directory in which entries are being created. Creating entries changes the directory's modification time, so
-/// [`Directory::close`] restores that time. Restoring the times only after the whole layer is unpacked would require
-/// keeping every directory's time in memory.
+/// An open directory in which entries are being created. Creating entries changes the directory's
+/// modification time, so [`Directory::close`] restores that time. Restoring the times only after
+/// the whole layer is unpacked would require keeping every directory's time in memory.
 pub(super) struct Directory {
     /// The path relative to the layer's root, without links and `..`.
     pub(super) path: PathBuf,
@@ -35,19 +35,22 @@ impl Root {
         Ok(Root { location: location.to_owned(), file: File::open(location)? })
     }
 
-    /// Opens the directory at `path`, which must be relative to the layer's root and free of links and `..`.
+    /// Opens the directory at `path`, which must be relative to the layer's root and free of links
+    /// and `..`.
     pub(super) fn directory(&self, path: &Path) -> Result<File, Errno> {
         path::open(&self.file, path, OFlags::RDONLY | OFlags::DIRECTORY).map(File::from)
     }
 
-    /// Opens the directory at `path` in order to create entries in it. `path` must be free of links and `..`.
+    /// Opens the directory at `path` in order to create entries in it. `path` must be free of links
+    /// and `..`.
     pub(super) fn enter(&self, path: &Path) -> io::Result<Directory> {
         let file = self.directory(path)?;
         Ok(Directory { path: path.to_owned(), modified: modified(&file.metadata()?), file })
     }
 
-    /// Calls `create` to create `name` in `parent`. If that name exists, removes the existing file or directory and
-    /// tries again, because a later archive entry replaces an earlier entry with the same path.
+    /// Calls `create` to create `name` in `parent`. If that name exists, removes the existing file
+    /// or directory and tries again, because a later archive entry replaces an earlier entry with
+    /// the same path.
     pub(super) fn replace<T>(
         &self,
         parent: &Directory,
@@ -65,7 +68,8 @@ impl Root {
         Ok(create()?)
     }
 
-    /// Opens the directory `name` in `parent`, and creates it if needed. Also returns whether it existed.
+    /// Opens the directory `name` in `parent`, and creates it if needed. Also returns whether it
+    /// existed.
     pub(super) fn make_directory(
         &self,
         parent: &Directory,
@@ -83,8 +87,8 @@ impl Root {
         }
         self.replace(parent, name, create)?;
         let directory = self.directory(&path)?;
-        // The replaced file or whiteout was hiding any lower directory of this name. Make the new directory opaque,
-        // so that the lower directory stays hidden.
+        // The replaced file or whiteout was hiding any lower directory of this name. Make the new
+        // directory opaque, so that the lower directory stays hidden.
         set_opaque(&directory)?;
         Ok((directory, false))
     }

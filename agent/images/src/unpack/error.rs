@@ -49,7 +49,8 @@ fn truncated_path(path: &Path) -> String {
     path.to_string_lossy().chars().take(SHOWN_PATH_MAX).collect()
 }
 
-/// A failure to write one archive entry. [`Fault::at`] converts it to an [`UnpackError`], given the entry's path.
+/// A failure to write one archive entry. [`Fault::at`] converts it to an [`UnpackError`], given the
+/// entry's path.
 #[derive(Debug)]
 pub(super) enum Fault {
     Io(io::Error),

@@ -25,14 +25,15 @@ use super::whiteouts::{Marker, WHITEOUT_DEVICE, is_whiteout};
 /// The unit in which file systems allocate space.
 const BLOCK_BYTES: u64 = 4096;
 
-/// For files of at least this size, the unpacker starts writeback to disk immediately. That shortens the sync at the
-/// end of the pull.
+/// For files of at least this size, the unpacker starts writeback to disk immediately. That
+/// shortens the sync at the end of the pull.
 const EARLY_WRITEBACK_BYTES: u64 = 256 << 10;
 
 pub(super) struct LayerWriter<'a> {
     root: Root,
     lower: &'a [PathBuf],
-    /// The merged view of the lower layers with this layer on top, as an overlay mount would show it.
+    /// The merged view of the lower layers with this layer on top, as an overlay mount would show
+    /// it.
     view: MergedView,
     /// The directory of the previous entry, which is usually the directory of the next entry too.
     current: Option<Directory>,
@@ -150,9 +151,10 @@ impl<'a> LayerWriter<'a> {
         Ok(self.current.take().map_or(Ok(()), Directory::close)?)
     }
 
-    /// Opens the directory `path`, following this layer's symbolic links and creating any directories that the archive
-    /// omits. A created directory copies the attributes of the same directory in the lower layers, because overlayfs
-    /// shows only the attributes of the topmost directory.
+    /// Opens the directory `path`, following this layer's symbolic links and creating any
+    /// directories that the archive omits. A created directory copies the attributes of the same
+    /// directory in the lower layers, because overlayfs shows only the attributes of the topmost
+    /// directory.
     fn create_parents(&mut self, path: &Path) -> Result<Directory, Fault> {
         let mut resolver = PathResolver::new(path);
         while resolver.advance()? {
@@ -215,8 +217,8 @@ impl<'a> LayerWriter<'a> {
             file.set_len(size)?;
         }
         if size >= EARLY_WRITEBACK_BYTES {
-            // Start writeback early: on this advice Linux begins to write the dirty pages, but keeps them cached. A
-            // failure is harmless.
+            // Start writeback early: on this advice Linux begins to write the dirty pages, but
+            // keeps them cached. A failure is harmless.
             let _ = fadvise(&file, 0, None, Advice::DontNeed);
         }
         self.set_attributes(&file, attributes, false)
@@ -241,8 +243,8 @@ impl<'a> LayerWriter<'a> {
         file_type: FileType,
         device: u64,
     ) -> Result<(), Fault> {
-        // Silently skip a device node that is not allowed. An error would reject the many base images that contain
-        // nodes such as /dev/null.
+        // Silently skip a device node that is not allowed. An error would reject the many base
+        // images that contain nodes such as /dev/null.
         let is_allowed = self.limits.allow_devices && device != WHITEOUT_DEVICE;
         if file_type != FileType::Fifo && !is_allowed {
             return Ok(());
@@ -291,7 +293,8 @@ fn inherited_attributes(view: &MergedView, directory: &Path) -> io::Result<Attri
     }
 }
 
-/// Copies one extent (a range of a file that contains data) from the archive to `file`, without an extra buffer.
+/// Copies one extent (a range of a file that contains data) from the archive to `file`, without an
+/// extra buffer.
 fn copy_extent(
     content: &mut impl BufRead,
     file: &File,

@@ -47,7 +47,8 @@ impl MergedView {
                 (Some(parent), Some(name)) if path.parent() == Some(&parent.path) => {
                     parent.child(name)?
                 }
-                // After a link or `..`, the path is not a child of the previous node, so look it up from the root.
+                // After a link or `..`, the path is not a child of the previous node, so look it up
+                // from the root.
                 _ => self.lookup(path)?,
             };
             match &node {
@@ -64,7 +65,8 @@ impl MergedView {
         }
     }
 
-    /// Looks up a path that is relative and has no `.` or `..` components. Does not follow symbolic links.
+    /// Looks up a path that is relative and has no `.` or `..` components. Does not follow symbolic
+    /// links.
     pub(super) fn lookup(&self, path: &Path) -> io::Result<Option<Node<'_>>> {
         let mut layers = self.layers.iter().rev().map(PathBuf::as_path);
         let Some(layer) = layers.next() else { return Ok(None) };
@@ -79,8 +81,8 @@ impl MergedView {
 }
 
 impl<'a> Node<'a> {
-    /// Looks up `name` in this directory. Skips layers that have a symbolic link or another file in place of this
-    /// directory, so that the kernel never follows a link of the image.
+    /// Looks up `name` in this directory. Skips layers that have a symbolic link or another file in
+    /// place of this directory, so that the kernel never follows a link of the image.
     pub(super) fn child(&self, name: &OsStr) -> io::Result<Option<Node<'a>>> {
         self.search(name, [self.layer].into_iter().chain(self.merged.iter().copied()))
     }

@@ -1,4 +1,5 @@
-//! Paths inside a layer. A *canonical* path is relative to the root and contains neither links nor `..`.
+//! Paths inside a layer. A *canonical* path is relative to the root and contains neither links nor
+//! `..`.
 
 use std::ffi::OsString;
 use std::io;
@@ -11,20 +12,21 @@ use rustix::io::Errno;
 /// Maximum number of links in one path, as in Linux.
 const LINKS_MAX: usize = 40;
 
-/// Maximum number of path components to look up for one path, including those in the targets of symbolic links. A
-/// lookup cannot be cancelled, so it must be short. Each component may cost one system call per parent directory and
-/// layer.
+/// Maximum number of path components to look up for one path, including those in the targets of
+/// symbolic links. A lookup cannot be cancelled, so it must be short. Each component may cost one
+/// system call per parent directory and layer.
 const NAMES_MAX: usize = 256;
 
-/// Maximum number of components in a path. The depth is limited because removing a tree takes one file descriptor
-/// per level.
+/// Maximum number of components in a path. The depth is limited because removing a tree takes one
+/// file descriptor per level.
 const DEPTH_MAX: usize = 128;
 
-/// Maximum length of a path inside a layer, in bytes. It is below `PATH_MAX` to leave room for prepending the path of
-/// the layer's directory.
+/// Maximum length of a path inside a layer, in bytes. It is below `PATH_MAX` to leave room for
+/// prepending the path of the layer's directory.
 const PATH_BYTES_MAX: usize = 3072;
 
-/// Makes `path` relative and removes `.` and `..`, without looking at any file. The root's parent is the root.
+/// Makes `path` relative and removes `.` and `..`, without looking at any file. The root's parent
+/// is the root.
 pub(crate) fn clean(path: &Path) -> PathBuf {
     let mut cleaned = PathBuf::new();
     for component in path.components() {
@@ -48,8 +50,8 @@ pub(super) fn open(root: impl AsFd, path: &Path, flags: OFlags) -> Result<OwnedF
     openat2(root, path, flags | OFlags::CLOEXEC, Mode::empty(), resolve)
 }
 
-/// Converts a path to a canonical path, component by component. The caller looks at each component, and calls
-/// [`PathResolver::follow`] if it is a link.
+/// Converts a path to a canonical path, component by component. The caller looks at each component,
+/// and calls [`PathResolver::follow`] if it is a link.
 pub(super) struct PathResolver {
     current: PathBuf,
     /// The remaining components, last first.
@@ -66,8 +68,8 @@ impl PathResolver {
         resolver
     }
 
-    /// Appends the next file name of the remaining path to the current path, after applying any `/`, `.` and `..`
-    /// before that name. Returns false at the end of the path.
+    /// Appends the next file name of the remaining path to the current path, after applying any
+    /// `/`, `.` and `..` before that name. Returns false at the end of the path.
     pub(super) fn advance(&mut self) -> io::Result<bool> {
         while let Some(name) = self.remaining.pop() {
             match name.as_encoded_bytes() {

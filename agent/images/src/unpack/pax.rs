@@ -47,7 +47,8 @@ impl Overrides {
             return self.sparse.set(key, value);
         }
         match key {
-            // Ignore a PAX record with an empty value, so that the field of the ordinary tar header applies.
+            // Ignore a PAX record with an empty value, so that the field of the ordinary tar header
+            // applies.
             _ if value.is_empty() => {}
             b"path" => self.path = Some(value.to_vec()),
             b"linkpath" => self.link = Some(value.to_vec()),

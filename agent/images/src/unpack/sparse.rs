@@ -69,8 +69,8 @@ impl PaxSparse {
         if self.numbers.len() > 2 * EXTENTS_MAX { Err(BAD_MAP) } else { Ok(()) }
     }
 
-    /// Returns the size and the data extents of a sparse file, or `None` if the file is not sparse. Afterwards
-    /// `content` is positioned at the data of the first extent.
+    /// Returns the size and the data extents of a sparse file, or `None` if the file is not sparse.
+    /// Afterwards `content` is positioned at the data of the first extent.
     pub(super) fn into_map(
         self,
         content: &mut Take<impl BufRead>,
@@ -82,8 +82,9 @@ impl PaxSparse {
     }
 }
 
-/// Reads the sparse map at the start of a file's content. The map has one number per line: the number of extents, then
-/// the offset and length of each extent. Padding follows the map, up to the end of the tar block.
+/// Reads the sparse map at the start of a file's content. The map has one number per line: the
+/// number of extents, then the offset and length of each extent. Padding follows the map, up to the
+/// end of the tar block.
 fn read_inline_map(content: &mut Take<impl BufRead>) -> Result<Vec<u64>, UnpackError> {
     let start = content.limit();
     let mut read_number = || {
@@ -128,7 +129,8 @@ pub(super) fn read_gnu_map(header: &Header, input: &mut impl Read) -> Result<Map
     Ok((header.real_size().map_err(|_| BAD_MAP)?, extents))
 }
 
-/// Checks that the extents are in order, lie within the file, and contain exactly `stored_bytes` bytes.
+/// Checks that the extents are in order, lie within the file, and contain exactly `stored_bytes`
+/// bytes.
 pub(super) fn check_extents(
     size: u64,
     extents: &[Extent],

@@ -11,11 +11,12 @@ use super::error::UnpackError;
 use super::tar_reader::skip_to_end;
 use crate::digest::{Digest, Hasher};
 
-/// Size of the chunks that the decompression thread sends to the unpacker. A chunk fits into the CPU cache.
+/// Size of the chunks that the decompression thread sends to the unpacker. A chunk fits into the
+/// CPU cache.
 const CHUNK_BYTES: usize = 256 << 10;
 
-/// Number of chunks by which decompression may run ahead of the unpacker. This buffer keeps decompression busy
-/// while the unpacker writes many small files.
+/// Number of chunks by which decompression may run ahead of the unpacker. This buffer keeps
+/// decompression busy while the unpacker writes many small files.
 const CHUNKS_AHEAD: usize = 16;
 
 /// The digests and the size limit against which a layer is verified while it is read.
@@ -28,8 +29,8 @@ pub(crate) struct LayerExpectations {
     pub(crate) bytes_max: u64,
 }
 
-/// Passes the uncompressed content of `blob` to `consume`. Returns the result and the diff ID, but only if all
-/// digests match.
+/// Passes the uncompressed content of `blob` to `consume`. Returns the result and the diff ID, but
+/// only if all digests match.
 pub(crate) fn read_layer<T>(
     blob: impl Read + Send,
     expected: &LayerExpectations,
@@ -44,14 +45,14 @@ pub(crate) fn read_layer<T>(
             .map_err(UnpackError::Read)?;
         let hasher = Hasher::default();
         let mut archive = Archive { chunks, chunk: Vec::new(), position: 0, hasher, cancellation };
-        // Read to the end, because the diff ID (the digest of the uncompressed archive) also covers the bytes after
-        // the last entry.
+        // Read to the end, because the diff ID (the digest of the uncompressed archive) also covers
+        // the bytes after the last entry.
         let consumed =
             consume(&mut archive).and_then(|value| skip_to_end(&mut archive).map(|()| value));
         let diff_id = archive.hasher.digest();
         drop(archive);
-        // Report an error of the decompression thread first, because `consume` sees that error only as a truncated
-        // archive.
+        // Report an error of the decompression thread first, because `consume` sees that error only
+        // as a truncated archive.
         producer.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
         let value = consumed?;
         check_digest(diff_id, expected.diff_id.unwrap_or(diff_id)).map(|()| (value, diff_id))
@@ -91,8 +92,8 @@ fn decompress(
     }
 }
 
-/// Chooses the decompressor by the blob's magic number. The media type is not used, because archives from `docker save`
-/// have no media types, and some images declare wrong ones.
+/// Chooses the decompressor by the blob's magic number. The media type is not used, because
+/// archives from `docker save` have no media types, and some images declare wrong ones.
 fn decoder<'a>(mut blob: impl BufRead + 'a) -> io::Result<Box<dyn Read + 'a>> {
     Ok(match blob.fill_buf()? {
         [0x1f, 0x8b, 0x08, ..] => Box::new(MultiGzDecoder::new(blob)),

@@ -1,7 +1,8 @@
 //! Reads tar archives with bounded memory.
 //!
-//! This module uses the `tar` crate only to parse individual headers. The crate's entry iterator is unsuitable: it
-//! reads a file name into memory however long the name is, and it misreads sparse files in the PAX format.
+//! This module uses the `tar` crate only to parse individual headers. The crate's entry iterator is
+//! unsuitable: it reads a file name into memory however long the name is, and it misreads sparse
+//! files in the PAX format.
 
 use std::ffi::OsString;
 use std::io::{self, BufRead, ErrorKind, Read, Seek, Take};
@@ -20,7 +21,8 @@ use super::sparse::{self, Extent};
 
 pub(super) const BLOCK_BYTES: u64 = 512;
 
-/// Size limit of all extension headers of an entry, which hold long names, extended attributes or a sparse map.
+/// Size limit of all extension headers of an entry, which hold long names, extended attributes or a
+/// sparse map.
 const EXTENSION_BYTES_MAX: u64 = 1 << 20;
 
 /// Maximum number of extension headers per entry. The usual tools write three at most.
@@ -98,7 +100,8 @@ impl<R: BufRead> TarReader<R> {
         TarReader { refuses_sparse_files: true, ..self }
     }
 
-    /// Returns the length of the content that is left in the current entry. Holes of a sparse file do not count.
+    /// Returns the length of the content that is left in the current entry. Holes of a sparse file
+    /// do not count.
     pub fn unread_bytes(&self) -> u64 {
         self.content.limit()
     }
@@ -154,7 +157,8 @@ impl<R: BufRead> TarReader<R> {
             return Err(UnpackError::refused(&path, "is a sparse file; pack it without --sparse"));
         }
         let kind = match header.entry_type() {
-            // The oldest tar format stores a directory as a regular file whose name ends with a slash.
+            // The oldest tar format stores a directory as a regular file whose name ends with a
+            // slash.
             EntryType::Regular if has_slash => Kind::Directory,
             EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
                 self.read_file_kind(header, &mut overrides)?
@@ -168,7 +172,8 @@ impl<R: BufRead> TarReader<R> {
             _ => return Err(UnpackError::refused(&path, "has an unsupported tar entry type")),
         };
         let fields = header.as_old();
-        // An invalid owner becomes `u32::MAX`. Layers refuse that id, and fetched archives ignore their owners.
+        // An invalid owner becomes `u32::MAX`. Layers refuse that id, and fetched archives ignore
+        // their owners.
         let id = |id: Option<u64>, field: &[u8], value: io::Result<u64>| {
             let id = id.map_or_else(|| number_or_zero(field, value), Ok);
             id.ok().and_then(|id| id.try_into().ok()).unwrap_or(u32::MAX)
@@ -265,7 +270,8 @@ impl<R: BufRead> TarReader<R> {
 }
 
 impl<R: BufRead + Seek> TarReader<R> {
-    /// Seeks past the content of the current entry, and returns the byte range of that content in the archive.
+    /// Seeks past the content of the current entry, and returns the byte range of that content in
+    /// the archive.
     pub(crate) fn locate_content(&mut self) -> Result<Range<u64>, UnpackError> {
         let length = i64::try_from(self.content.limit()).map_err(|_| BAD_NUMBER)?;
         self.content.set_limit(0);
@@ -300,8 +306,8 @@ fn stored_size(header: &Header) -> Result<u64, UnpackError> {
     number_or_zero(&header.as_old().size, header.entry_size())
 }
 
-/// Returns `value`, the result of parsing the numeric header field `field`. Treats a blank field as zero, because some
-/// tools leave a field blank instead of writing zero.
+/// Returns `value`, the result of parsing the numeric header field `field`. Treats a blank field as
+/// zero, because some tools leave a field blank instead of writing zero.
 fn number_or_zero<T: Default>(field: &[u8], value: io::Result<T>) -> Result<T, UnpackError> {
     let is_blank = || field.iter().all(|byte| matches!(byte, 0 | b' '));
     value.or_else(|_| if is_blank() { Ok(T::default()) } else { Err(BAD_NUMBER) })

@@ -16,8 +16,8 @@ const OPAQUE_XATTR: &str = "trusted.overlay.opaque";
 /// The device number of a whiteout in overlayfs.
 pub(super) const WHITEOUT_DEVICE: u64 = 0;
 
-/// A deletion marker in a layer's archive: an entry whose name starts with `.wh.` and that hides files of the lower
-/// layers.
+/// A deletion marker in a layer's archive: an entry whose name starts with `.wh.` and that hides
+/// files of the lower layers.
 pub(super) enum Marker<'a> {
     /// Hides all content that lower layers have in the directory.
     Opaque,
@@ -57,8 +57,9 @@ pub(super) fn set_opaque(directory: impl AsFd) -> Result<(), Errno> {
     fsetxattr(directory, OPAQUE_XATTR, b"y", XattrFlags::empty())
 }
 
-/// Removes all whiteouts below a directory that became opaque. overlayfs hides whiteouts only in directories that it
-/// merges with a lower directory. In an opaque directory it would list them as broken entries.
+/// Removes all whiteouts below a directory that became opaque. overlayfs hides whiteouts only in
+/// directories that it merges with a lower directory. In an opaque directory it would list them as
+/// broken entries.
 pub(super) fn remove_whiteouts(directory: &Path) -> io::Result<()> {
     let modified = fs::metadata(directory)?.modified()?;
     for entry in fs::read_dir(directory)? {

@@ -39,9 +39,9 @@ async fn prune_keeps_the_layers_and_blobs_of_a_running_pull() {
     let (reference, gate) =
         (registry.push("app", &source), registry.hold_back(&source.layer_digest(2)));
     let (image, ()) = tokio::join!(agent.pull(&reference), async {
-        // Prune in the middle of the pull, when it holds each kind of data: layer 1 is shared with the unused image
-        // `base`, and layer 2 is new. The fourth blob is downloaded but not unpacked, because it must wait for the
-        // third, which the registry holds back.
+        // Prune in the middle of the pull, when it holds each kind of data: layer 1 is shared with
+        // the unused image `base`, and layer 2 is new. The fourth blob is downloaded but not
+        // unpacked, because it must wait for the third, which the registry holds back.
         wait_until(|| agent.list_store_dir("layers") == ["1", "2"] && registry.connections() == 1)
             .await;
         assert_eq!(agent.images.prune(&[]).unwrap().images, 1);
@@ -54,7 +54,8 @@ async fn prune_keeps_the_layers_and_blobs_of_a_running_pull() {
     }
 }
 
-/// Bug 6 in `main.rs`: a restart must neither forget images nor let garbage collection remove an image in use.
+/// Bug 6 in `main.rs`: a restart must neither forget images nor let garbage collection remove an
+/// image in use.
 #[tokio::test]
 async fn leases_and_unused_images_survive_a_restart() {
     let mut agent = Agent::new();
@@ -221,8 +222,8 @@ async fn image_larger_than_the_disk_is_refused_before_any_download_or_eviction()
     assert_eq!(repositories(&agent), ["cached"]);
 }
 
-/// Regression test: an image of a few hundred bytes could declare a huge size, and garbage collection then evicted the
-/// images of all frameworks to make room for it.
+/// Regression test: an image of a few hundred bytes could declare a huge size, and garbage
+/// collection then evicted the images of all frameworks to make room for it.
 #[tokio::test]
 async fn sizes_that_an_image_only_claims_evict_nothing() {
     let (disk, registry) = (Mount::ext4(64), Registry::start());
@@ -242,8 +243,8 @@ async fn sizes_that_an_image_only_claims_evict_nothing() {
     }
 }
 
-/// Regression test: an image with a huge configuration and huge user files, pulled under a thousand names, took 800 MB
-/// of the agent's memory.
+/// Regression test: an image with a huge configuration and huge user files, pulled under a thousand
+/// names, took 800 MB of the agent's memory.
 #[tokio::test]
 async fn inflated_images_take_limited_memory_and_displace_only_each_other() {
     let agent = Agent::new();
@@ -286,8 +287,8 @@ async fn memory_limit_keeps_excluded_images() {
         ])
         .configure(|config| config["config"] = json!({"Env": [padding]}))
     };
-    // Make the image that is excluded from garbage collection the largest. If the exclusion were ignored, this image
-    // would be removed first.
+    // Make the image that is excluded from garbage collection the largest. If the exclusion were
+    // ignored, this image would be removed first.
     agent.pull(&registry.push("excluded", &inflated(260_000))).await.unwrap();
     let smaller = inflated(250_000);
     for number in 0..95 {

@@ -1,4 +1,5 @@
-//! An overlay of the unpacked layers must equal the tree that `umoci` unpacks (bug 10 in `main.rs`).
+//! An overlay of the unpacked layers must equal the tree that `umoci` unpacks (bug 10 in
+//! `main.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -14,8 +15,8 @@ use crate::support::mount::Mount;
 use crate::support::tree::{assert_same, snapshot};
 use crate::support::{Agent, Random, run};
 
-/// Asserts that an overlay of `image` equals the tree that `umoci` unpacks from `reference`. Returns the number of
-/// files.
+/// Asserts that an overlay of `image` equals the tree that `umoci` unpacks from `reference`.
+/// Returns the number of files.
 fn compare(agent: &Agent, image: &Image, reference: &TestImage, context: &str) -> usize {
     let layout = reference.write_layout(&agent.path(&format!("{context}.layout")));
     let expected = agent.path(&format!("{context}.root"));
@@ -42,16 +43,17 @@ async fn generated_images_equal_the_result_of_umoci() {
     }
 }
 
-/// Generates a random but valid stack of layers. A layer's archive may omit parent directories that exist in lower
-/// layers.
+/// Generates a random but valid stack of layers. A layer's archive may omit parent directories that
+/// exist in lower layers.
 struct Generator {
     random: Random,
     /// The file tree that results from all layers generated so far.
     tree: BTreeMap<PathBuf, EntryType>,
     /// The paths that the current layer wrote or linked to, and their parents.
     written: BTreeSet<PathBuf>,
-    /// Paths in lower layers that the current layer refers to: targets of hard links, and directories with a whiteout.
-    /// The current layer must not also hide these paths, because unpacking tools give different results in that case.
+    /// Paths in lower layers that the current layer refers to: targets of hard links, and
+    /// directories with a whiteout. The current layer must not also hide these paths, because
+    /// unpacking tools give different results in that case.
     referenced: Vec<PathBuf>,
 }
 
@@ -151,8 +153,8 @@ impl Generator {
     }
 }
 
-/// Returns installed Debian packages, smallest first. `format` is a `dpkg-query` format string; a package is included
-/// if `wanted` accepts the text that `format` yields for it.
+/// Returns installed Debian packages, smallest first. `format` is a `dpkg-query` format string; a
+/// package is included if `wanted` accepts the text that `format` yields for it.
 fn packages(format: &str, wanted: impl Fn(&str) -> bool) -> Vec<String> {
     let format =
         format!("${{db:Status-Status}} ${{Installed-Size}} ${{binary:Package}} {format}\n");
@@ -166,8 +168,8 @@ fn packages(format: &str, wanted: impl Fn(&str) -> bool) -> Vec<String> {
     BTreeSet::from_iter(packages).into_iter().map(|(_, name)| name.to_owned()).collect()
 }
 
-/// Returns a tar archive, made by GNU tar, of the installed files of these Debian packages. Omits the files under
-/// `locale/`.
+/// Returns a tar archive, made by GNU tar, of the installed files of these Debian packages. Omits
+/// the files under `locale/`.
 fn package_layer(agent: &Agent, packages: &[String], format: &str) -> Vec<u8> {
     let list = run(Command::new("dpkg-query").arg("--listfiles").args(packages));
     let list = String::from_utf8(list).unwrap();
@@ -216,8 +218,8 @@ async fn debian_image_of_110_layers_equals_the_result_of_umoci() {
     assert!(compare(&agent, &image, &debian, "deep") > 110);
 }
 
-/// The test machine has only amd64 packages, so the arm64 image is built from `base-files`, whose files do not depend
-/// on the architecture.
+/// The test machine has only amd64 packages, so the arm64 image is built from `base-files`, whose
+/// files do not depend on the architecture.
 #[tokio::test]
 async fn both_architectures_of_a_debian_index_equal_the_result_of_umoci() {
     let agent = Agent::new();

@@ -1,5 +1,5 @@
-//! Tests of shared pulls, the limit on pulls per tenant, and progress reports. Concurrent pulls must not hang (bug 3 in
-//! `main.rs`).
+//! Tests of shared pulls, the limit on pulls per tenant, and progress reports. Concurrent pulls
+//! must not hang (bug 3 in `main.rs`).
 
 use futures::FutureExt;
 use futures::future::{join_all, try_join_all};
@@ -92,8 +92,9 @@ async fn stalled_pulls_of_one_role_or_owner_do_not_block_another() {
     };
     let modest = async {
         wait_until(|| registry.count_gets("stalled") == 4).await;
-        // The tenant "greedy" asks for the image first, but cannot start the pull, because it has reached its limit of
-        // concurrent pulls. The request of "modest" must start the pull for both.
+        // The tenant "greedy" asks for the image first, but cannot start the pull, because it has
+        // reached its limit of concurrent pulls. The request of "modest" must start the pull for
+        // both.
         let (first, second) =
             tokio::join!(biased; pull_as("greedy", "*", &wanted), pull_as("modest", "*", &wanted));
         first.and(second).unwrap();

@@ -16,8 +16,8 @@ use crate::support::tree::snapshot;
 
 const SECRET: &str = "the content of a file on the host";
 
-/// Placeholder in the paths of test archives. It is replaced with the absolute path of the directory `outside`, which
-/// the unpacker must not touch.
+/// Placeholder in the paths of test archives. It is replaced with the absolute path of the
+/// directory `outside`, which the unpacker must not touch.
 const OUTSIDE: &str = "OUTSIDE";
 
 const LIMITS: UnpackLimits =
@@ -58,8 +58,9 @@ impl Host {
         }))
     }
 
-    /// Unpacks the archives as a stack of layers, and continues even if a layer fails to unpack. Asserts that unpacking
-    /// a layer changes nothing outside the layer's directory, and does not copy the secret file into the layer.
+    /// Unpacks the archives as a stack of layers, and continues even if a layer fails to unpack.
+    /// Asserts that unpacking a layer changes nothing outside the layer's directory, and does not
+    /// copy the secret file into the layer.
     fn assert_contained(&self, archives: &[Vec<u8>]) {
         let mut lower = Vec::new();
         for archive in archives {
@@ -74,7 +75,8 @@ impl Host {
         }
     }
 
-    /// Returns a description of every file outside the directory `target`, including its link count and ctime.
+    /// Returns a description of every file outside the directory `target`, including its link count
+    /// and ctime.
     fn snapshot_outside(&self, target: &Path) -> Vec<String> {
         let root = self.0.path();
         let files = snapshot(root).into_iter().map(|(path, text)| (root.join(path), text));
@@ -135,8 +137,8 @@ proptest! {
         for (position, byte) in changes {
             archive[*position.get(&nonzero_positions)] = byte;
         }
-        // Correct the header checksums, so that the corrupted headers get past the checksum test and reach the
-        // unpacker.
+        // Correct the header checksums, so that the corrupted headers get past the checksum test
+        // and reach the unpacker.
         for block in archive.chunks_exact_mut(512).filter(|block| block[257..].starts_with(b"ustar")) {
             let mut header = tar::Header::from_byte_slice(block).clone();
             header.set_cksum();

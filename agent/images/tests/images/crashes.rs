@@ -1,6 +1,7 @@
 //! Tests `kill -9` and power loss at every step of pulling and removing an image.
 //!
-//! Each test runs again as a child process, which kills itself at the n-th message that the crate logs.
+//! Each test runs again as a child process, which kills itself at the n-th message that the crate
+//! logs.
 
 use std::env;
 use std::os::unix::process::ExitStatusExt;
@@ -18,12 +19,12 @@ use crate::support::mount::Mount;
 use crate::support::registry::Registry;
 use crate::support::{Agent, Random, config, request};
 
-/// Environment variable that gives the child the step at which to die, the store directory and the image reference,
-/// one per line.
+/// Environment variable that gives the child the step at which to die, the store directory and the
+/// image reference, one per line.
 const CHILD: &str = "MEZZO_TEST_CRASH";
 
-/// A `tracing` subscriber that counts down on each log message, and kills the process at the first message after the
-/// count has reached zero.
+/// A `tracing` subscriber that counts down on each log message, and kills the process at the first
+/// message after the count has reached zero.
 struct Killer(AtomicUsize);
 
 impl Subscriber for Killer {
@@ -48,8 +49,8 @@ impl Subscriber for Killer {
     fn exit(&self, _: &Id) {}
 }
 
-/// In the child process that a crash test starts: pulls an image, protects it with `Images::hold`, releases and removes
-/// it, and exits. In the test's own process, returns immediately.
+/// In the child process that a crash test starts: pulls an image, protects it with `Images::hold`,
+/// releases and removes it, and exits. In the test's own process, returns immediately.
 async fn act_as_child() {
     let Ok(arguments) = env::var(CHILD) else { return };
     let [step, directory, reference] = Vec::from_iter(arguments.lines())[..] else { panic!() };
@@ -63,9 +64,9 @@ async fn act_as_child() {
     process::exit(0);
 }
 
-/// Runs `act_as_child` in a child process repeatedly, and kills the child one log message later each time. After each
-/// kill, calls `after_kill` and checks the store. Returns the number of runs after which the image was still protected
-/// by the child's call of `Images::hold`.
+/// Runs `act_as_child` in a child process repeatedly, and kills the child one log message later
+/// each time. After each kill, calls `after_kill` and checks the store. Returns the number of runs
+/// after which the image was still protected by the child's call of `Images::hold`.
 async fn crash_at_every_step(directory: &Path, after_kill: impl Fn()) -> usize {
     let registry = Registry::start();
     let contents = [1, 2].map(|seed| Random(seed).bytes(100_000));

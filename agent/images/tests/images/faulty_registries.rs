@@ -1,5 +1,5 @@
-//! Registries that stall, send wrong content, redirect or disappear. Long pulls must be resumable and cancellable
-//! (bug 7 in `main.rs`).
+//! Registries that stall, send wrong content, redirect or disappear. Long pulls must be resumable
+//! and cancellable (bug 7 in `main.rs`).
 
 use std::fs;
 use std::path::PathBuf;

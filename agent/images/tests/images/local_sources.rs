@@ -1,5 +1,5 @@
-//! Tests of pulls from OCI layouts and archives on the agent's file system, and of parsing manifests and image
-//! configurations.
+//! Tests of pulls from OCI layouts and archives on the agent's file system, and of parsing
+//! manifests and image configurations.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, symlink};

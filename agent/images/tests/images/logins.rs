@@ -98,8 +98,8 @@ async fn sends_no_credentials_to_a_redirect_or_to_a_url_in_the_manifest() {
     agent.pull(&reference).await.unwrap();
     assert_eq!(storage.count_gets("/foreign"), 0);
 
-    // Now the host that the registry redirects to sends its own authentication challenge. The agent must not answer it,
-    // because that would reveal the credentials.
+    // Now the host that the registry redirects to sends its own authentication challenge. The agent
+    // must not answer it, because that would reveal the credentials.
     agent.images.prune(&[]).unwrap();
     let realm = format!("Bearer realm=\"http://{}/token\"", storage.host());
     storage.filter(move |_, _| challenge(&realm));
@@ -129,8 +129,8 @@ async fn sends_credentials_to_a_foreign_token_service_only_if_it_is_configured()
     agent.pull(&reference).await.unwrap();
 }
 
-/// Regression test: a hostile registry could name a cloud's metadata service as its token service. The agent then
-/// fetched the machine's cloud token and sent it to the registry.
+/// Regression test: a hostile registry could name a cloud's metadata service as its token service.
+/// The agent then fetched the machine's cloud token and sent it to the registry.
 #[tokio::test]
 async fn forwards_no_token_of_a_foreign_service_without_tls() {
     let (agent, registry) = (Agent::new(), Registry::start());
@@ -154,7 +154,8 @@ async fn does_not_quote_invalid_credentials() {
     assert!(error.contains("not a valid Docker configuration") && !error.contains("hunter2"));
 }
 
-/// The test runs itself again in a child process, so that it can put a fake credential helper on `PATH`.
+/// The test runs itself again in a child process, so that it can put a fake credential helper on
+/// `PATH`.
 #[tokio::test]
 async fn runs_the_credential_helpers_of_the_agent_but_not_of_a_task() {
     const IS_CHILD: &str = "MEZZO_TEST_HAS_HELPER";

@@ -99,8 +99,8 @@ impl Agent {
     }
 }
 
-/// Returns test settings: retries are quick, and no disk headroom is required, so that tests do not depend on the
-/// machine's free disk space.
+/// Returns test settings: retries are quick, and no disk headroom is required, so that tests do not
+/// depend on the machine's free disk space.
 pub fn config(directory: &Path) -> ImagesConfig {
     ImagesConfig {
         disk_headroom: 0.0,

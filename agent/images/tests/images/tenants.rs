@@ -39,15 +39,16 @@ impl TenantFixture {
         self.agent.send(PullRequest { credentials, ..request(&self.reference) }).await
     }
 
-    /// Returns a copy of the private image without its layer blobs. An attacker could publish such a copy to try to get
-    /// the private layers from the agent's cache.
+    /// Returns a copy of the private image without its layer blobs. An attacker could publish such
+    /// a copy to try to get the private layers from the agent's cache.
     fn without_layer_blobs(&self) -> TestImage {
         let mut copy = self.private.clone();
         copy.blobs.retain(|digest, _| (0..2).all(|n| *digest != self.private.layer_digest(n)));
         copy
     }
 
-    /// Returns a forged image: it declares the diff IDs of the private image, but its layers have different content.
+    /// Returns a forged image: it declares the diff IDs of the private image, but its layers have
+    /// different content.
     fn forgery(&self) -> TestImage {
         TestImage::of_files(&[("key", b"forged"), ("more", b"")])
             .configure(|config| config["rootfs"] = self.private.config["rootfs"].clone())

@@ -62,8 +62,8 @@ async fn refuses_a_huge_passwd_file() {
     agent.assert_empty();
 }
 
-/// Regression test: resolving symbolic links with thousands of `..` components kept a thread of the agent busy long
-/// after the task was killed.
+/// Regression test: resolving symbolic links with thousands of `..` components kept a thread of the
+/// agent busy long after the task was killed.
 #[tokio::test]
 async fn refuses_a_passwd_link_that_needs_too_many_lookups() {
     let agent = Agent::new();

@@ -19,12 +19,14 @@ const MAX_CONNECTIONS: usize = 16;
 /// Maximum connections accepted per loop iteration.
 const ACCEPTS_PER_TURN: usize = 16;
 
-/// Maximum number of pending requests that are read from an existing connection before a new connection is accepted.
-/// A socket's buffer holds fewer requests than this limit, so all pending requests are read.
+/// Maximum number of pending requests that are read from an existing connection before a new
+/// connection is accepted. A socket's buffer holds fewer requests than this limit, so all pending
+/// requests are read.
 const PENDING_REQUESTS_MAX: usize = 4096;
 
-/// Maximum time for which the launcher stops accepting connections after running out of descriptors. A
-/// timeout is needed because the kernel does not report when a descriptor becomes free.
+/// Maximum time for which the launcher stops accepting connections after running out of
+/// descriptors. A timeout is needed because the kernel does not report when a descriptor becomes
+/// free.
 const ACCEPT_PAUSE: Duration = Duration::from_secs(1);
 
 impl Server {
@@ -34,8 +36,8 @@ impl Server {
             let socket = match self.endpoint.listener.accept() {
                 Ok((stream, _)) => OwnedFd::from(stream),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
-                // Without a free descriptor, accept(2) fails even if no client is waiting. There is nothing to do in
-                // that case.
+                // Without a free descriptor, accept(2) fails even if no client is waiting. There is
+                // nothing to do in that case.
                 Err(_) if !self.has_backlog() => return,
                 Err(error) if self.evict_idle() => {
                     self.log_limited(format_args!(
@@ -92,8 +94,9 @@ impl Server {
         poll(&mut listener, PollTimeout::ZERO) != Ok(0)
     }
 
-    /// Closes the oldest connection that has sent no request. It is unlikely to belong to an agent, because agents send
-    /// a request right after connecting. Returns whether a connection was closed.
+    /// Closes the oldest connection that has sent no request. It is unlikely to belong to an agent,
+    /// because agents send a request right after connecting. Returns whether a connection was
+    /// closed.
     fn evict_idle(&mut self) -> bool {
         let mut idle = self.sources.iter().filter(|(_, source)| {
             matches!(source, Source::Connection(connection) if !connection.has_sent_request())
@@ -105,8 +108,8 @@ impl Server {
         oldest.is_some()
     }
 
-    /// Handles the pending requests of existing connections. A new client may be a restarted agent, which must see the
-    /// effects of its predecessor's last requests.
+    /// Handles the pending requests of existing connections. A new client may be a restarted agent,
+    /// which must see the effects of its predecessor's last requests.
     fn drain_requests(&mut self) {
         let connection_token = |(token, source): (&u64, &Source)| {
             matches!(source, Source::Connection(_)).then_some(*token)
@@ -117,8 +120,8 @@ impl Server {
         }
     }
 
-    /// Stops polling the listening socket while accepting is impossible. Otherwise epoll would report it as ready all
-    /// the time.
+    /// Stops polling the listening socket while accepting is impossible. Otherwise epoll would
+    /// report it as ready all the time.
     fn pause_accepting(&mut self) {
         self.accept_paused = self.listen_for(EpollFlags::empty()).is_ok();
     }

@@ -1,8 +1,9 @@
 //! In-place upgrade of the launcher through exec.
 //!
-//! The launcher clears close-on-exec on the descriptors that the new binary needs, writes its table of containers to a
-//! memfd, and executes the new binary. Exec preserves the pid, children, session, cgroups, signal mask and pending
-//! signals. A child that ends during the upgrade is a zombie until the new binary reaps it.
+//! The launcher clears close-on-exec on the descriptors that the new binary needs, writes its table
+//! of containers to a memfd, and executes the new binary. Exec preserves the pid, children,
+//! session, cgroups, signal mask and pending signals. A child that ends during the upgrade is a
+//! zombie until the new binary reaps it.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -108,8 +109,8 @@ impl Server {
         sequence: u64,
         program: BorrowedFd<'_>,
     ) -> io::Result<Infallible> {
-        // Open the running binary, so that the new binary can roll back to it. `/proc/self/exe` works even if the file
-        // was replaced on disk.
+        // Open the running binary, so that the new binary can roll back to it. `/proc/self/exe`
+        // works even if the file was replaced on disk.
         let current_binary = File::open("/proc/self/exe")?;
         let (state, mut kept) = self.save_state(requester, sequence, current_binary.as_fd());
         let memfd = sealed_memfd(c"mezzo-launcher-state", &state.encode_to_vec())?;
@@ -123,7 +124,8 @@ impl Server {
         outcome
     }
 
-    /// Returns the state to pass to the next binary, together with the descriptors that this state refers to.
+    /// Returns the state to pass to the next binary, together with the descriptors that this state
+    /// refers to.
     fn save_state<'a>(
         &'a self,
         requester: u64,
@@ -225,8 +227,9 @@ impl Server {
         self.reap()
     }
 
-    /// Rebuilds the server from the state that the previous binary saved. Takes descriptors out of `inherited` only
-    /// after all steps that can fail, so that a rollback still has all descriptors.
+    /// Rebuilds the server from the state that the previous binary saved. Takes descriptors out of
+    /// `inherited` only after all steps that can fail, so that a rollback still has all
+    /// descriptors.
     fn restore(
         socket: PathBuf,
         init: OwnedFd,
@@ -254,15 +257,15 @@ impl Server {
         let poller =
             Poller::new(inherited[&state.listener].as_fd()).map_err(RestoreError::Epoll)?;
         for (token, number) in (FIRST_SOURCE_TOKEN..).zip(&watched) {
-            // Register for input only. If a connection has queued packets, the first attempt to send them adds
-            // `EPOLLOUT`.
+            // Register for input only. If a connection has queued packets, the first attempt to
+            // send them adds `EPOLLOUT`.
             let interest = EpollEvent::new(EpollFlags::EPOLLIN, token);
             let added = poller.epoll.add(&inherited[number], interest);
             added.map_err(|errno| RestoreError::Epoll(errno.into()))?;
         }
 
-        // No step can fail from here on. In particular `take` succeeds, because the checks above have shown that all
-        // descriptors were inherited and are distinct.
+        // No step can fail from here on. In particular `take` succeeds, because the checks above
+        // have shown that all descriptors were inherited and are distinct.
         let mut take =
             |number: RawFd| inherited.remove(&number).ok_or(RestoreError::ClosedDescriptor(number));
         let endpoint = Endpoint {
@@ -353,8 +356,8 @@ fn execute_keeping(
     Ok(execveat(program, c"", arguments, &environment, AtFlags::AT_EMPTY_PATH)?)
 }
 
-/// Returns the command line for the binary that an upgrade or a rollback executes. It includes the socket path, so that
-/// `ps` shows which launcher this is.
+/// Returns the command line for the binary that an upgrade or a rollback executes. It includes the
+/// socket path, so that `ps` shows which launcher this is.
 fn resume_arguments(
     socket: &Path,
     memfd: BorrowedFd<'_>,

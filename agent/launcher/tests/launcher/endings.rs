@@ -78,14 +78,14 @@ fn signals_reach_the_whole_process_group() {
     assert_eq!(fixture.expect_exited("group"), 5 << 8);
 }
 
-/// Regression test: after SIGTERM, a server that a shell had started was killed as soon as the shell exited. It must
-/// have time to shut down.
+/// Regression test: after SIGTERM, a server that a shell had started was killed as soon as the
+/// shell exited. It must have time to shut down.
 #[test]
 fn all_processes_have_time_to_end() {
     let fixture = Fixture::new();
     let server = "exec 2>/dev/null; trap 'echo asked; sleep 0.2; echo ended; exit' TERM; echo ready; while :; do sleep 0.01; done";
-    // Test a server in the shell's process group, and a server in its own session. Each server must get SIGTERM exactly
-    // once; a second signal would print "asked" again.
+    // Test a server in the shell's process group, and a server in its own session. Each server must
+    // get SIGTERM exactly once; a second signal would print "asked" again.
     for (id, script) in [
         ("group", format!("sh -c \"{server}\" & wait")),
         ("session", format!("setsid sh -c \"{server}\" & wait")),
@@ -140,8 +140,9 @@ fn output_of_a_killed_container_is_not_lost() {
     let fixture = Fixture::new();
     let log = fixture.path("log");
     let file = File::options().append(true).create(true).open(&log).expect("log file");
-    // `mezzo-init` copies the command's output from a pipe to the log. The test stops it with SIGSTOP before the script
-    // prints "last", so that line is still in the pipe when the container is killed.
+    // `mezzo-init` copies the command's output from a pipe to the log. The test stops it with
+    // SIGSTOP before the script prints "last", so that line is still in the pipe when the container
+    // is killed.
     let script = "while [ ! -e go ]; do sleep 0.01; done; echo last; touch written; sleep 1000";
     let pid = fixture.shell("killed", script).launch_to(file.as_fd());
     fixture.expect_started("killed");
@@ -184,8 +185,8 @@ fn kill_ends_everything_in_the_pid_namespace() {
 #[test]
 fn orphans_are_reaped_with_and_without_a_pid_namespace() {
     let fixture = Fixture::new();
-    // The daemon's parent exits, so `mezzo-init` adopts the daemon. After the kill, its /proc entry disappears only if init
-    // reaps it.
+    // The daemon's parent exits, so `mezzo-init` adopts the daemon. After the kill, its /proc entry
+    // disappears only if init reaps it.
     let script = "daemon=$(sh -c 'sleep 1000 >/dev/null 2>&1 & echo $!'); \
                   grep -w PPid /proc/$daemon/status; kill $daemon; \
                   while [ -e /proc/$daemon ]; do :; done; echo gone";
@@ -222,8 +223,8 @@ fn a_command_that_cannot_be_executed_is_a_failed_launch() {
         assert_eq!((failure.step, failure.errno), (Step::Exec, errno), "{id}");
         assert_eq!(fixture.state(id), Some(ContainerState::Failed(failure)), "{id}");
         let file = File::open(Setup::exit_path(&fixture, id)).expect("exit file");
-        // The exit file must show the failure too (exit code 127), because the agent relies on that file if the
-        // launcher has died.
+        // The exit file must show the failure too (exit code 127), because the agent relies on that
+        // file if the launcher has died.
         assert_eq!(read_exit_file(&file).expect("read"), Some(127 << 8), "{id}");
     }
 }

@@ -22,7 +22,8 @@ pub struct EnteredCommand {
 }
 
 impl EnteredCommand {
-    /// Runs a shell script as user `nobody` in the container whose init is `pid`, in the fixture's directory.
+    /// Runs a shell script as user `nobody` in the container whose init is `pid`, in the fixture's
+    /// directory.
     pub fn run(fixture: &Fixture, pid: i32, script: &str) -> EnteredCommand {
         EnteredCommand::try_run(fixture, pid, |enter| enter.arguments.push(script.into()))
             .expect("entered")
@@ -101,8 +102,8 @@ pub fn output(fixture: &Fixture) -> String {
     fs::read_to_string(fixture.path("stderr")).expect("output")
 }
 
-/// Starts a container that has all namespaces and runs as user `nobody`. Creates the output file, and returns the pid
-/// of init.
+/// Starts a container that has all namespaces and runs as user `nobody`. Creates the output file,
+/// and returns the pid of init.
 pub fn container(fixture: &Fixture) -> i32 {
     let permissions = fs::Permissions::from_mode(0o755);
     fs::set_permissions(fixture.directory.path(), permissions).expect("mode");
@@ -129,8 +130,8 @@ fn runs_in_namespaces_of_container() {
     let directory = fixture.directory.path().display().to_string();
     let out = output(&fixture);
     let lines: Vec<&str> = out.lines().collect();
-    // The last two values are the pid of the container's command (2) and the number of environment variables (3:
-    // `PATH`, `WHO`, and the `PWD` that the shell adds).
+    // The last two values are the pid of the container's command (2) and the number of environment
+    // variables (3: `PATH`, `WHO`, and the `PWD` that the shell adds).
     let expected =
         ["65534", "65533 100", &directory, "0022", "inside", "me", "mezzo-init", "2", "3"];
     assert_eq!(lines.get(..9), Some(&expected[..]), "{out}");
@@ -198,7 +199,8 @@ fn runs_as_the_container_was_launched() {
     let expected = "65534\n65532 101\nlaunch me\nSeccomp:\t2\n";
     assert_eq!(enter("d").expect("entered").expect_ended(), 0);
     assert_eq!(output(&fixture), expected);
-    // After an upgrade, the launcher must still know the container's user, restrictions and environment.
+    // After an upgrade, the launcher must still know the container's user, restrictions and
+    // environment.
     let program = File::open(&fixture.launcher.program).expect("program");
     fixture.client().upgrade(program.as_fd()).expect("upgraded");
     assert_eq!(enter("d").expect("entered").expect_ended(), 0);
@@ -244,7 +246,8 @@ fn reports_command_that_cannot_run() {
     }
 }
 
-/// Shell commands that leave five `sleep` processes behind: some in their own session, and some whose parent has exited.
+/// Shell commands that leave five `sleep` processes behind: some in their own session, and some
+/// whose parent has exited.
 const STRAY: &str = "setsid sh -c 'sleep 1000 & exec sleep 1000' </dev/null >/dev/null 2>&1 & \
                      (sleep 1000 & sleep 1000 &) ; sleep 1000 & ";
 
@@ -263,7 +266,8 @@ fn extra_processes(pid: i32) -> Vec<i32> {
     namespace_pids.filter(|other| *other != pid && !init_children.contains(other)).collect()
 }
 
-/// Polls until no extra process is left. One snapshot is not enough, because the processes may fork.
+/// Polls until no extra process is left. One snapshot is not enough, because the processes may
+/// fork.
 fn wait_for_no_extra_processes(pid: i32) {
     let deadline = std::time::Instant::now() + WAIT_TIMEOUT;
     while !extra_processes(pid).is_empty() {
@@ -419,12 +423,14 @@ fn output_of_container_and_entered_command_is_interleaved() {
     fixture.next_event();
 }
 
-/// The attack: a program that replaces `mezzo-check` signals its process group, to reach the checks of other tasks.
+/// The attack: a program that replaces `mezzo-check` signals its process group, to reach the checks
+/// of other tasks.
 #[test]
 fn check_shares_no_process_group_with_other_containers() {
     let fixture = Fixture::new();
     let pid = container(&fixture);
-    // Fields 5 and 6 are the process group and the session. They are 0 if their leader is outside the container.
+    // Fields 5 and 6 are the process group and the session. They are 0 if their leader is outside
+    // the container.
     let script = r#"test "$(cut -d ' ' -f 5,6 /proc/$PPID/stat)" = "$PPID $PPID""#;
     assert_eq!(EnteredCommand::run(&fixture, pid, script).expect_ended(), 0);
 }

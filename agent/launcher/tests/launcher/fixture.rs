@@ -34,8 +34,8 @@ impl Fixture {
         Fixture::with_program(program, Some((files, files)))
     }
 
-    /// Starts a launcher that kills itself when it reaches the fault injection point named `point`. A wrapper script is
-    /// written to the directory `scripts`.
+    /// Starts a launcher that kills itself when it reaches the fault injection point named `point`.
+    /// A wrapper script is written to the directory `scripts`.
     pub fn dying_at(point: &str, scripts: &Path) -> Fixture {
         let program = scripts.join("launcher");
         let launcher = env!("CARGO_BIN_EXE_mezzo-launcher");
@@ -83,7 +83,8 @@ impl Fixture {
 
     /// Returns the pid of the launcher that wrote the last log line.
     pub fn launcher_pid(&self) -> i32 {
-        // Make sure that the log is not empty: the launcher writes its first line before it answers any request.
+        // Make sure that the log is not empty: the launcher writes its first line before it answers
+        // any request.
         self.client().list().expect("list");
         let log = fs::read_to_string(self.path("launcher.log")).expect("log");
         let lines = log.lines().rev();
@@ -107,7 +108,8 @@ impl Fixture {
     pub fn expect_started(&self, id: &str) -> i32 {
         match self.next_event() {
             Event::Started { container, pid, start_time_ticks } if container == id => {
-                // Compare the reported start time with the actual one, unless the process has already ended.
+                // Compare the reported start time with the actual one, unless the process has
+                // already ended.
                 let actual = mezzo_agent_sys::start_time(pid).ok();
                 assert!(actual.is_none_or(|actual| actual == start_time_ticks), "{actual:?}");
                 pid
@@ -116,8 +118,8 @@ impl Fixture {
         }
     }
 
-    /// Asserts that the next event is the container's `Exited`, with a status from the exit file. Returns that raw wait
-    /// status.
+    /// Asserts that the next event is the container's `Exited`, with a status from the exit file.
+    /// Returns that raw wait status.
     #[track_caller]
     pub fn expect_exited(&self, id: &str) -> i32 {
         match self.next_event() {
@@ -126,7 +128,8 @@ impl Fixture {
         }
     }
 
-    /// Returns a container's state from the launcher's list of containers, or `None` if the container is not listed.
+    /// Returns a container's state from the launcher's list of containers, or `None` if the
+    /// container is not listed.
     pub fn state(&self, id: &str) -> Option<ContainerState> {
         let list = self.client().list().expect("list");
         list.into_iter().find(|c| c.id == id).map(|c| c.state)
@@ -154,8 +157,8 @@ impl Drop for Fixture {
         }
         let deadline = Instant::now() + WAIT_TIMEOUT;
         while client.shutdown().is_err() && Instant::now() < deadline {
-            // The launcher refuses to shut down while containers run. Wait for the next event, which may be an exit,
-            // before retrying.
+            // The launcher refuses to shut down while containers run. Wait for the next event,
+            // which may be an exit, before retrying.
             if self.events.recv_timeout(WAIT_TIMEOUT).is_err() {
                 break;
             }
@@ -225,8 +228,8 @@ impl<'a> Setup<'a> {
     }
 }
 
-/// Returns a seccomp filter that makes one system call fail with EPERM. The arguments are the call's numbers on each
-/// architecture.
+/// Returns a seccomp filter that makes one system call fail with EPERM. The arguments are the
+/// call's numbers on each architecture.
 pub fn filter_denying(x86_64: u32, aarch64: u32) -> Vec<u8> {
     // Classic BPF: load the system call number, return EPERM if it matches, otherwise allow.
     let instruction = |code: u16, jt: u8, jf: u8, k: u32| {

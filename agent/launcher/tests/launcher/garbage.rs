@@ -1,4 +1,5 @@
-//! Malformed, oversized, idle and slow clients get an error or are disconnected, without affecting other clients.
+//! Malformed, oversized, idle and slow clients get an error or are disconnected, without affecting
+//! other clients.
 
 use std::fs::{self, File, Permissions};
 use std::io::{ErrorKind, IoSlice};
@@ -33,8 +34,8 @@ fn raw_connection(path: &Path) -> OwnedFd {
     fd
 }
 
-/// Wraps an encoded call in a packet. The leading 0 says that the request is in the packet itself, and `0x08, 7`
-/// encodes the sequence number 7.
+/// Wraps an encoded call in a packet. The leading 0 says that the request is in the packet itself,
+/// and `0x08, 7` encodes the sequence number 7.
 fn packet(call: &[u8]) -> Vec<u8> {
     [&[0, 0x08, 7], call].concat()
 }
@@ -83,7 +84,8 @@ fn wait_until_idle(pid: i32) {
             fs::read_to_string(format!("/proc/{pid}/stat")).expect("the process should exist");
         stat.rsplit_once(") ").and_then(|(_, rest)| rest.chars().next())
     };
-    // Require 20 consecutive samples in the sleeping state, because a busy process can sleep briefly too.
+    // Require 20 consecutive samples in the sleeping state, because a busy process can sleep
+    // briefly too.
     let mut idle_samples = 0;
     while idle_samples < 20 {
         assert!(Instant::now() < deadline, "process {pid} should become idle");
@@ -92,8 +94,8 @@ fn wait_until_idle(pid: i32) {
     }
 }
 
-/// Asserts that the launcher is unharmed: it still answers, container "c" still runs, its open descriptors equal
-/// `before`, and its memory use is within the limits.
+/// Asserts that the launcher is unharmed: it still answers, container "c" still runs, its open
+/// descriptors equal `before`, and its memory use is within the limits.
 fn check_unharmed(fixture: &Fixture, launcher: i32, before: &[i32]) {
     assert_eq!(fixture.state("c"), Some(ContainerState::Running));
     let deadline = Instant::now() + WAIT_TIMEOUT;
@@ -177,7 +179,8 @@ fn oversized_or_truncated_packet_closes_connection() {
         send_packet(peer.as_fd(), &bytes, &files, true).expect("sent");
         assert_eq!(receive_reply(&peer), None, "{description}");
     }
-    // Send more descriptors than the launcher accepts in one packet, up to the kernel's limit of 253.
+    // Send more descriptors than the launcher accepts in one packet, up to the kernel's limit
+    // of 253.
     for count in [33, 60, 253] {
         let peer = raw_connection(socket);
         let numbers = vec![null.as_raw_fd(); count];
@@ -240,8 +243,8 @@ fn evicts_connections_without_requests() {
     assert!(descriptors(launcher).len() <= before.len() + 16);
     drop((idle_peers, other));
 
-    // These 15 connections and the agent's reach the limit of 16. All have sent a request, so the launcher evicts none
-    // of them and refuses further connections.
+    // These 15 connections and the agent's reach the limit of 16. All have sent a request, so the
+    // launcher evicts none of them and refuses further connections.
     let busy: Vec<OwnedFd> = (0..15).map(|_| raw_connection(socket)).collect();
     for peer in &busy {
         round_trip(peer, &HELLO);
@@ -317,8 +320,8 @@ fn without_descriptors_connections_wait_and_are_served_later() {
     }
     wait_until_idle(launcher);
     assert_eq!(count_log_lines(&fixture, "cannot accept a connection, will retry"), 1);
-    // Send a request with a descriptor, which the launcher cannot receive at its open file limit. The launcher closes
-    // that connection, and can then accept the waiting connection.
+    // Send a request with a descriptor, which the launcher cannot receive at its open file limit.
+    // The launcher closes that connection, and can then accept the waiting connection.
     let closed_peer = busy.pop().expect("a connection");
     send_packet(closed_peer.as_fd(), &packet(&LIST), &[null_file().as_fd()], true).expect("sent");
     assert_eq!(receive_reply(&closed_peer), None);
@@ -377,8 +380,8 @@ fn refuses_launch_with_unknown_feature() {
     check_unharmed(&fixture, launcher, &before);
 }
 
-/// The attack: a program that replaces `mezzo-check` keeps creating children of the launcher that exit at once. Killed
-/// containers stand in for these children.
+/// The attack: a program that replaces `mezzo-check` keeps creating children of the launcher that
+/// exit at once. Killed containers stand in for these children.
 #[test]
 fn request_is_answered_while_exited_children_wait() {
     let fixture = Fixture::new();
@@ -401,8 +404,9 @@ fn request_is_answered_while_exited_children_wait() {
     send_packet(peer.as_fd(), &packet(&HELLO), &[], true).expect("sent");
     kill(Pid::from_raw(launcher), Signal::SIGCONT).expect("continue");
 
-    // The launcher sends each connection one event per exited child. It must answer the request before it has sent
-    // all of these events, so the reply must be among the first `children.len()` messages.
+    // The launcher sends each connection one event per exited child. It must answer the request
+    // before it has sent all of these events, so the reply must be among the first `children.len()`
+    // messages.
     assert!(children.iter().any(|_| receive_reply(&peer).as_ref() == Some(&hello)));
     for _ in &children {
         let event = fixture.next_event();

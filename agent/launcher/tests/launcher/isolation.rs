@@ -56,7 +56,8 @@ fn process_one_is_init_and_the_host_name_is_set() {
     assert_eq!(fixture.expect_exited("c"), 0);
 }
 
-/// Regression test: tasks could read the keys of the session that started the agent, and the keys of other tasks.
+/// Regression test: tasks could read the keys of the session that started the agent, and the keys
+/// of other tasks.
 #[test]
 fn each_container_has_its_own_session_keyring() {
     let fixture = Fixture::new();
@@ -356,8 +357,8 @@ fn system_calls_are_filtered() {
     }
 }
 
-/// Regression test: the CPU quota (`late_limit`) was set too early, and throttled the setup of the container. The
-/// launcher must write the quota after the setup, but before the command starts.
+/// Regression test: the CPU quota (`late_limit`) was set too early, and throttled the setup of the
+/// container. The launcher must write the quota after the setup, but before the command starts.
 #[test]
 fn sets_a_late_limit_before_the_command_starts() {
     let fixture = Fixture::new();

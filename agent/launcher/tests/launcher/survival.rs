@@ -102,8 +102,8 @@ fn broadcasts_events_but_not_replies() {
     events.recv_timeout(WAIT_TIMEOUT).expect_err("no event should follow the disconnect");
 }
 
-/// With the launcher dead, `mezzo-init` gets SIGPIPE when it reports the command's start on the status pipe. It must
-/// not forward that signal to the command.
+/// With the launcher dead, `mezzo-init` gets SIGPIPE when it reports the command's start on the
+/// status pipe. It must not forward that signal to the command.
 #[test]
 fn command_survives_launcher_crash_before_start_report() {
     let scripts = tempfile::tempdir().expect("directory");
@@ -121,8 +121,8 @@ fn command_survives_launcher_crash_before_start_report() {
             }
         }
         drop(writer);
-        // Read the output until end of file, which means that the command has ended. `mezzo-init` writes the exit file
-        // shortly afterwards, so poll that file.
+        // Read the output until end of file, which means that the command has ended. `mezzo-init`
+        // writes the exit file shortly afterwards, so poll that file.
         std::io::Read::read_to_end(&mut reader, &mut Vec::new()).expect("output");
         let path = Setup::exit_path(&fixture, id);
         let deadline = std::time::Instant::now() + WAIT_TIMEOUT;
@@ -237,8 +237,8 @@ fn one_socket_has_one_launcher_in_a_session_of_its_own() {
     let pid = nix::unistd::Pid::from_raw(fixture.launcher_pid());
     assert_eq!(nix::unistd::getsid(Some(pid)).expect("session"), pid);
     assert_ne!(nix::unistd::getpgid(Some(pid)).expect("group"), nix::unistd::getpgrp());
-    // Move the socket away, so that the running launcher is unreachable but still holds its lock. Starting a second
-    // launcher must then fail with a clear message.
+    // Move the socket away, so that the running launcher is unreachable but still holds its lock.
+    // Starting a second launcher must then fail with a clear message.
     fs::rename(&fixture.launcher.socket, fixture.path("moved.sock")).expect("rename");
     match fixture.launcher.connect_or_spawn(|_| {}) {
         Err(SpawnError::Start { message, .. }) => {

@@ -1,5 +1,5 @@
-//! Tests that a task cannot trace or inspect `mezzo-init` and `mezzo-check`, although they run as the task's user,
-//! and cannot keep a copy of the launcher's memory alive.
+//! Tests that a task cannot trace or inspect `mezzo-init` and `mezzo-check`, although they run as
+//! the task's user, and cannot keep a copy of the launcher's memory alive.
 
 use std::fs;
 use std::io::Read;
@@ -9,8 +9,8 @@ use std::time::Instant;
 use crate::enter::{EnteredCommand, container, output};
 use crate::fixture::{Fixture, Setup, WAIT_TIMEOUT, children, next_line, wait_gone};
 
-/// A Python script that tries several ways to access another process of the same user, such as ptrace. Its arguments
-/// name the processes to attack.
+/// A Python script that tries several ways to access another process of the same user, such as
+/// ptrace. Its arguments name the processes to attack.
 const ATTACK: &str = r#"
 import ctypes, os, sys
 libc = ctypes.CDLL(None, use_errno=True)
@@ -37,7 +37,8 @@ for target in map(int, sys.argv[1:]):
 print('done', flush=True)
 "#;
 
-/// Describes a container that runs as user `nobody` and has permission to enter its working directory.
+/// Describes a container that runs as user `nobody` and has permission to enter its working
+/// directory.
 fn attacker<'a>(fixture: &'a Fixture, script: &str) -> Setup<'a> {
     let permissions = fs::Permissions::from_mode(0o755);
     fs::set_permissions(fixture.directory.path(), permissions).expect("mode");
@@ -80,8 +81,8 @@ fn fork_for_check_is_killed_if_task_stops_it() {
     let launcher = fixture.launcher_pid();
     let (pid, _output) = attacker(&fixture, "while :; do kill -STOP -1; done 2>/dev/null").launch();
     fixture.expect_started("c");
-    // The task's SIGSTOP must reach the launcher's child before that child calls `exec`. That is a race, so keep
-    // running check commands until the task wins.
+    // The task's SIGSTOP must reach the launcher's child before that child calls `exec`. That is a
+    // race, so keep running check commands until the task wins.
     let deadline = Instant::now() + WAIT_TIMEOUT;
     let stopped = loop {
         EnteredCommand::run(&fixture, pid, "true");

@@ -15,8 +15,8 @@ use nix::libc::{ENOEXEC, SIGKILL, SIGTERM};
 
 use crate::fixture::{Fixture, Setup, WAIT_TIMEOUT, children, descriptors, next_line, wait_gone};
 
-/// Creates a modified launcher binary in a subprocess. If this process wrote the file, a concurrent test's fork could
-/// inherit the descriptor and make exec fail with ETXTBSY.
+/// Creates a modified launcher binary in a subprocess. If this process wrote the file, a concurrent
+/// test's fork could inherit the descriptor and make exec fail with ETXTBSY.
 fn modified_binary(fixture: &Fixture, name: &str, change: &str) -> PathBuf {
     let path = fixture.path(name);
     let script = format!("cp \"$1\" \"$2\" && {change}");
@@ -31,7 +31,8 @@ pub fn compatible_binary(fixture: &Fixture, name: &str) -> PathBuf {
     modified_binary(fixture, name, "printf later >>\"$2\"")
 }
 
-/// Creates a launcher binary that reads only state format 2, so it cannot take over from the current launcher.
+/// Creates a launcher binary that reads only state format 2, so it cannot take over from the
+/// current launcher.
 fn incompatible_binary(fixture: &Fixture) -> PathBuf {
     modified_binary(fixture, "stranger", "sed -i 's/formats 1\\.\\.1/formats 2..2/' \"$2\"")
 }
@@ -52,7 +53,8 @@ fn expect_running_binary(pid: i32, program: &Path) {
     assert_eq!(name, "mezzo-launcher\n");
 }
 
-/// A frozen cgroup (v2). A container that joins it hangs in the middle of its launch until the cgroup is thawed.
+/// A frozen cgroup (v2). A container that joins it hangs in the middle of its launch until the
+/// cgroup is thawed.
 struct FrozenCgroup(PathBuf);
 
 impl FrozenCgroup {
@@ -198,8 +200,8 @@ fn upgrade_preserves_connections_and_queued_packets() {
     }
     let list = fixture.client().list().expect("list");
     assert_eq!(list.len(), 40);
-    // Send so many concurrent `List` requests that the replies do not fit into the socket's buffer. The replies that
-    // the launcher has queued must survive the upgrade.
+    // Send so many concurrent `List` requests that the replies do not fit into the socket's buffer.
+    // The replies that the launcher has queued must survive the upgrade.
     let succeeded = std::thread::scope(|scope| {
         let request_list = || assert_eq!(second_client.list().expect("list"), list);
         let threads: Vec<_> = (0..LISTS).map(|_| scope.spawn(request_list)).collect();
@@ -225,8 +227,8 @@ fn incompatible_binary_rolls_back() {
         Err(UpgradeError::Format { format: 1, .. }) => {}
         other => panic!("expected a format error: {other:?}"),
     }
-    // Send the upgrade request directly, without the agent's format check. The new binary must roll back to the old
-    // binary.
+    // Send the upgrade request directly, without the agent's format check. The new binary must roll
+    // back to the old binary.
     for _ in 0..3 {
         let program = File::open(&incompatible).expect("open");
         match fixture.client().upgrade(program.as_fd()) {

@@ -13,8 +13,8 @@ use crate::upgrade::{compatible_binary, upgrade};
 /// Bit mask of the capabilities `CAP_CHOWN` and `CAP_KILL`.
 const CAPABILITIES: u64 = 1 | 1 << 5;
 
-/// Returns the setup of a container that the launcher can fork from its zygote, a template process that already has the
-/// container's capabilities and seccomp filter.
+/// Returns the setup of a container that the launcher can fork from its zygote, a template process
+/// that already has the container's capabilities and seccomp filter.
 fn zygote_setup<'a>(fixture: &'a Fixture, id: &str, script: &str, capabilities: u64) -> Setup<'a> {
     let sandbox = fixture.path("sandboxes/own");
     fs::create_dir_all(&sandbox).expect("sandbox");
@@ -65,8 +65,9 @@ fn default_containers_inherit_restrictions_from_zygote() {
     let first = zygote_pid(&fixture);
     launch_and_check(&fixture, "b", CAPABILITIES);
     assert_eq!(zygote_pid(&fixture), first, "the zygote should be reused");
-    // The restrictions apply only to the zygote, not to the launcher. So the launcher can still start a container with
-    // other capabilities ("c") or without a seccomp filter ("d"). For "c", the launcher starts a new zygote.
+    // The restrictions apply only to the zygote, not to the launcher. So the launcher can still
+    // start a container with other capabilities ("c") or without a seccomp filter ("d"). For "c",
+    // the launcher starts a new zygote.
     launch_and_check(&fixture, "c", 1 << 5);
     // A container without `CAP_KILL` cannot use a zygote, because its init needs that capability.
     launch_and_check(&fixture, "without-kill", 1);
@@ -101,8 +102,8 @@ fn containers_are_made_also_when_the_zygote_was_killed() {
     assert_ne!(zygote_pid(&fixture), first);
 }
 
-/// If the zygote dies during a launch, the launcher cannot tell whether the container was created, and must report the
-/// outcome as uncertain.
+/// If the zygote dies during a launch, the launcher cannot tell whether the container was created,
+/// and must report the outcome as uncertain.
 #[test]
 fn launch_is_uncertain_if_zygote_is_killed() {
     let scripts = tempfile::tempdir().expect("directory");
@@ -120,8 +121,8 @@ fn launch_is_uncertain_if_zygote_is_killed() {
     assert_eq!(fixture.expect_exited("b"), 3 << 8);
 }
 
-/// The launcher must kill a zygote that does not reply in time. Otherwise the zygote could still create the container
-/// after the launch has timed out.
+/// The launcher must kill a zygote that does not reply in time. Otherwise the zygote could still
+/// create the container after the launch has timed out.
 #[test]
 fn a_zygote_that_hangs_is_killed() {
     let fixture = Fixture::new();

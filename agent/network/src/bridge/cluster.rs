@@ -1,4 +1,5 @@
-//! The cluster network: a second bridge network, with a subnet from the master, a tunnel and filters by role.
+//! The cluster network: a second bridge network, with a subnet from the master, a tunnel and
+//! filters by role.
 //!
 //! - `handle`: the interface for the master's messages.
 //! - `state`, `free_list`, `roles`, `journal`: the data that outlasts a restart.
@@ -7,8 +8,8 @@
 //! - `underlay`: the host's own routes and MTU.
 //! - `trial`: test packets to all peers.
 //!
-//! An event changes the state, and [`Bridge::reconcile`] then makes the kernel match the state. Only the addresses of roles
-//! are too many to compare, so their changes go straight to the kernel.
+//! An event changes the state, and [`Bridge::reconcile`] then makes the kernel match the state.
+//! Only the addresses of roles are too many to compare, so their changes go straight to the kernel.
 
 mod filters;
 mod free_list;
@@ -38,11 +39,12 @@ use crate::links::Links;
 use crate::{ClusterReport, ClusterSettings, NetworkError, RoleUpdate};
 
 impl Bridge {
-    /// Applies the state of the cluster network to the host. Touches only the parts that differ. Does nothing for the
-    /// bridge network.
+    /// Applies the state of the cluster network to the host. Touches only the parts that differ.
+    /// Does nothing for the bridge network.
     pub(super) fn reconcile(&self, state: &mut State) -> Result<(), NetworkError> {
         self.adopt_assignment(state)?;
-        // Tasks on the host's network need the tunnel too. A local network waits for its first container.
+        // Tasks on the host's network need the tunnel too. A local network waits for its first
+        // container.
         let needs_host = state.settings().is_some_and(|settings| settings.tunnel.is_some());
         if needs_host && state.failed_setup.is_none() {
             self.set_up(state)?;
@@ -62,8 +64,8 @@ impl Bridge {
         host.tunnel.configure(settings, host.subnets.gateway_v4())
     }
 
-    /// Reconciles after a lease was added or removed, if that can change anything. The comparison visits all containers
-    /// and peers, and most containers appear in no filter.
+    /// Reconciles after a lease was added or removed, if that can change anything. The comparison
+    /// visits all containers and peers, and most containers appear in no filter.
     pub(super) fn reconcile_lease(&self, lease: &Lease) -> Result<(), NetworkError> {
         let state = &mut *self.state.lock();
         let (Some(cluster), Some(access)) = (&state.cluster, &lease.access) else { return Ok(()) };
@@ -107,14 +109,16 @@ impl Bridge {
         self.reconcile(state).ok();
     }
 
-    /// Returns the number of packets that the filter of the container at `address` has dropped, if it has a filter.
+    /// Returns the number of packets that the filter of the container at `address` has dropped, if
+    /// it has a filter.
     pub(crate) fn denied_connections(&self, address: Ipv4Addr) -> Option<u64> {
         let mut state = self.state.lock();
         let host = state.host.as_mut()?;
         host.rules.denied_packets((address & host.subnets.v4.hostmask()).to_bits())
     }
 
-    /// Puts the assigned settings into effect. Other addresses must wait until the last container has ended.
+    /// Puts the assigned settings into effect. Other addresses must wait until the last container
+    /// has ended.
     fn adopt_assignment(&self, state: &mut State) -> Result<(), NetworkError> {
         let Some(cluster) = &mut state.cluster else { return Ok(()) };
         let needs_other_addresses = cluster.needs_other_addresses(&state.pool);

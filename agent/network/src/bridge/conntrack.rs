@@ -1,7 +1,8 @@
 //! Removal of outdated flows from the kernel's connection tracking.
 //!
-//! The kernel applies port mappings only to the first packet of a flow. A UDP client that keeps sending would therefore
-//! never reach the next owner of a host port. Likewise, the flows of an address would pass the filter of its next owner.
+//! The kernel applies port mappings only to the first packet of a flow. A UDP client that keeps
+//! sending would therefore never reach the next owner of a host port. Likewise, the flows of an
+//! address would pass the filter of its next owner.
 
 use std::collections::HashSet;
 use std::io;
@@ -90,7 +91,8 @@ fn udp_port(port: u16) -> [ProtoTuple; 2] {
     [ProtoTuple::Protocol(conntrack::Protocol::Udp), ProtoTuple::DestinationPort(port)]
 }
 
-/// Returns a request for the flows to a UDP port. `ConntrackMessage::Get` would omit the filter's `NLA_F_NESTED`.
+/// Returns a request for the flows to a UDP port. `ConntrackMessage::Get` would omit the filter's
+/// `NLA_F_NESTED`.
 fn query(port: u16) -> ConntrackMessage {
     let flags = (FILTER_PROTOCOL | FILTER_DESTINATION_PORT).to_ne_bytes();
     let attributes = vec![

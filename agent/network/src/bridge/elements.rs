@@ -1,7 +1,8 @@
 //! Port mappings as elements of the sets and maps in `rules.nft`.
 //!
-//! A map does not hold the container's address, because the kernel would reject a saved ruleset in which a port has another
-//! address. It leads to a chain that is named after the port, and the first rule of that chain has the address.
+//! A map does not hold the container's address, because the kernel would reject a saved ruleset in
+//! which a port has another address. It leads to a chain that is named after the port, and the
+//! first rule of that chain has the address.
 
 use std::net::{IpAddr, SocketAddr};
 

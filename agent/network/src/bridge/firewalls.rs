@@ -52,7 +52,8 @@ impl Firewall {
     }
 }
 
-/// Returns the steps that make the host's firewalls forward the packets of the bridge network, also after a reboot.
+/// Returns the steps that make the host's firewalls forward the packets of the bridge network, also
+/// after a reboot.
 pub(super) fn remedy() -> String {
     let chains = Nftables::open().and_then(|mut nftables| nftables.list(libc::NFT_MSG_GETCHAIN));
     let suspects = suspects(&chains.unwrap_or_default());
@@ -60,7 +61,8 @@ pub(super) fn remedy() -> String {
         .join("; if that is not enough, ")
 }
 
-/// Returns the firewalls that drop by default, followed by the firewalls that may have a rule that drops.
+/// Returns the firewalls that drop by default, followed by the firewalls that may have a rule that
+/// drops.
 fn suspects(chains: &[Message]) -> Vec<Firewall> {
     let (mut strict, mut lenient) = (BTreeSet::new(), BTreeSet::new());
     for chain in chains {
@@ -100,7 +102,8 @@ fn owner_of_forward_chain(chain: &Message, chains: &[Message]) -> Option<Firewal
     }
 }
 
-/// Returns the program that manages the chain `FORWARD` of iptables. The rules of ufw also overrule Docker's policy.
+/// Returns the program that manages the chain `FORWARD` of iptables. The rules of ufw also overrule
+/// Docker's policy.
 fn iptables_user(chains: &[Message]) -> Firewall {
     let has_chain =
         |name| chains.iter().any(|chain| chain.attributes.text(CHAIN_NAME) == Some(name));

@@ -1,7 +1,8 @@
 //! Enables IP forwarding without making the host a router between its other networks.
 //!
-//! A link that forwards does so to all other links. So a filter closes the links that did not forward before. Other programs
-//! may come to rely on forwarding, so both the setting and the filter outlast the bridge network.
+//! A link that forwards does so to all other links. So a filter closes the links that did not
+//! forward before. Other programs may come to rely on forwarding, so both the setting and the
+//! filter outlast the bridge network.
 
 use std::fs;
 use std::io::{self, Write};
@@ -66,8 +67,8 @@ impl Family {
     }
 }
 
-/// The names of the closed links, in one file per address family. Once forwarding is on, only these files say which links
-/// did not forward before.
+/// The names of the closed links, in one file per address family. Once forwarding is on, only these
+/// files say which links did not forward before.
 pub(super) struct TransitFilter {
     /// Path of the files, without the extension.
     pub stem: PathBuf,
@@ -88,7 +89,8 @@ impl TransitFilter {
         sysctl::enable(&family.setting("all")).map_err(failed_to("enable IP forwarding"))
     }
 
-    /// Restores the filters that this agent has saved since the boot, and deletes the filters of earlier boots.
+    /// Restores the filters that this agent has saved since the boot, and deletes the filters of
+    /// earlier boots.
     pub(super) fn restore(&self, nftables: &mut Nftables) -> Result<(), NetworkError> {
         for family in [IPV4, IPV6] {
             let script = self.reconcile(nftables, family);
@@ -99,7 +101,8 @@ impl TransitFilter {
         Ok(())
     }
 
-    /// Converts the files of earlier versions, which were nftables scripts with the indexes of the links.
+    /// Converts the files of earlier versions, which were nftables scripts with the indexes of the
+    /// links.
     pub(super) fn upgrade(&self) -> io::Result<()> {
         for family in [IPV4, IPV6] {
             let path = self.path(family).with_extension("nft");
@@ -121,7 +124,8 @@ impl TransitFilter {
         match (read_if_same_boot(&self.path(family))?, table) {
             (Some(names), _) if stamp != Stamp::Last => script(family, &names).map(Some),
             (None, Some(table)) if stamp == Stamp::Missing => {
-                // Earlier versions stamp no table, so such a table may be the filter of another agent.
+                // Earlier versions stamp no table, so such a table may be the filter of another
+                // agent.
                 let is_of_other_boot = nftables.find_stamp(&table, BOOT_PREFIX)? != Stamp::Missing;
                 if is_of_other_boot || !sysctl::is_enabled(&family.setting("all"))? {
                     nftables.delete(&table)?;

@@ -1,7 +1,7 @@
 //! The link `mezzoN`, which holds the host's addresses in the bridge network.
 //!
-//! Creating the link claims the *slot* `N` among the agents of a machine, and with it all names that start with
-//! `mezzoN-`. The link's route shows other programs that the subnet is taken.
+//! Creating the link claims the *slot* `N` among the agents of a machine, and with it all names
+//! that start with `mezzoN-`. The link's route shows other programs that the subnet is taken.
 
 use std::collections::HashSet;
 use std::io;
@@ -18,13 +18,15 @@ use crate::error::failed_to;
 use crate::links::Links;
 use crate::{NetworkError, sysctl};
 
-/// Maximum number of bridge networks on a machine. The slots divide the default subnets among themselves.
+/// Maximum number of bridge networks on a machine. The slots divide the default subnets among
+/// themselves.
 pub(super) const SLOTS: usize = 64;
 
 pub(super) const PREFIX: &str = "mezzo";
 const TUNNEL_PREFIX: &str = "mezzovx";
 
-/// The MAC address by which an agent recognises its gateway. The kernel sets it atomically with the link's creation.
+/// The MAC address by which an agent recognises its gateway. The kernel sets it atomically with the
+/// link's creation.
 #[derive(Clone, Copy)]
 pub(super) struct Owner([u8; 6]);
 
@@ -97,7 +99,8 @@ impl Gateway {
         format!("{TUNNEL_PREFIX}{}", self.slot)
     }
 
-    /// Returns the names of a lease's links on the host: the veth, and the ifb that limits its outbound traffic.
+    /// Returns the names of a lease's links on the host: the veth, and the ifb that limits its
+    /// outbound traffic.
     pub(super) fn link_names(self, number: u32) -> [String; 2] {
         ["", "o"].map(|suffix| format!("{}-{number:x}{suffix}", self.name()))
     }

@@ -1,6 +1,7 @@
 //! Decides when failed probes amount to a problem, without I/O.
 
-/// Number of consecutive failed probes that make a problem. A firewall may drop packets for a moment while it reloads.
+/// Number of consecutive failed probes that make a problem. A firewall may drop packets for a
+/// moment while it reloads.
 const FAILURES_MIN: u8 = 3;
 
 /// The results of the latest probes.
@@ -15,7 +16,8 @@ impl Health {
         Self { consecutive_failures: if problem.is_some() { FAILURES_MIN } else { 0 }, problem }
     }
 
-    /// Records the fault that a probe has found, if any. Returns whether [`problem`](Self::problem) has changed.
+    /// Records the fault that a probe has found, if any. Returns whether [`problem`](Self::problem)
+    /// has changed.
     pub(super) fn record(&mut self, fault: Option<String>) -> bool {
         self.consecutive_failures =
             if fault.is_some() { self.consecutive_failures.saturating_add(1) } else { 0 };

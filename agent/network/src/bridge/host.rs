@@ -22,8 +22,8 @@ use crate::links::Links;
 use crate::netlink::optional;
 use crate::services::DnsSockets;
 
-/// Ports for the DNS server, to which the rules redirect port 53. The host may need port 53 itself, and any user could
-/// take an unprivileged port while the agent is down.
+/// Ports for the DNS server, to which the rules redirect port 53. The host may need port 53 itself,
+/// and any user could take an unprivileged port while the agent is down.
 pub(super) const DNS_PORTS: Range<u16> = 1000..1024;
 
 pub(super) struct Host {
@@ -127,7 +127,8 @@ impl Bridge {
     }
 }
 
-/// Deletes all links and rules. The gateway goes last, so that an agent that crashes here finds the rest again.
+/// Deletes all links and rules. The gateway goes last, so that an agent that crashes here finds the
+/// rest again.
 pub(super) fn tear_down(owner: Owner) -> Result<(), NetworkError> {
     let remove = || {
         let links = &mut Links::open()?;

@@ -5,7 +5,8 @@ use std::ops::Range;
 use super::gateway::SLOTS;
 use crate::{BRIDGE, CLUSTER, DnsClients};
 
-/// The cluster network has slots of its own, so that the bridge network's names and subnet do not depend on it.
+/// The cluster network has slots of its own, so that the bridge network's names and subnet do not
+/// depend on it.
 const FIRST_CLUSTER_SLOT: usize = 100;
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -24,7 +24,8 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(10);
 /// Minimum time between two probes. Every launch on the bridge network causes events.
 const PROBE_PAUSE: Duration = Duration::from_secs(1);
 
-/// Minimum time between two checks of the tables. It is short, because a stale table acts until the next check.
+/// Minimum time between two checks of the tables. It is short, because a stale table acts until the
+/// next check.
 const RESTORE_PAUSE: Duration = Duration::from_millis(20);
 
 /// Minimum time between two inspections of the host's links and routes, which every launch changes.

@@ -1,7 +1,8 @@
 //! A copy of the bridge network's table that survives `flush ruleset`.
 //!
-//! A flush skips the tables that a socket owns. Such a table ends with the agent, so the original table exists too. A packet
-//! passes both tables, and the second pass changes nothing. `docs/decisions/0003-routed-bridge-network.md` has the alternatives.
+//! A flush skips the tables that a socket owns. Such a table ends with the agent, so the original
+//! table exists too. A packet passes both tables, and the second pass changes nothing.
+//! `docs/decisions/0003-routed-bridge-network.md` has the alternatives.
 
 use std::io;
 
@@ -14,12 +15,14 @@ use crate::nftables::message::{
 };
 use crate::nftables::{Change, Nftables, run_script};
 
-/// The end of the copy's name. **The space is deliberate.** The kernel rejects a whole ruleset that names another
-/// socket's table, so a saved `nft list ruleset` would not load while the agent runs. But `nft` reads the name without the
-/// space. It thus creates a table of its own, which ends when `nft` exits.
+/// The end of the copy's name. **The space is deliberate.** The kernel rejects a whole ruleset that
+/// names another socket's table, so a saved `nft list ruleset` would not load while the agent runs.
+/// But `nft` reads the name without the space. It thus creates a table of its own, which ends when
+/// `nft` exits.
 pub(super) const SUFFIX: &str = "_owned ";
 
-/// The attributes that define a set: name, flags, type and length of keys and of values, description and user data.
+/// The attributes that define a set: name, flags, type and length of keys and of values,
+/// description and user data.
 const SET_DEFINITION: [u16; 8] = [SET_NAME, 3, 4, 5, 6, 7, 9, 13];
 
 /// The copy. Dropping this value deletes the table.
@@ -54,8 +57,9 @@ impl OwnedTable {
     }
 }
 
-/// Translates `script` into the changes that create the copy. Also verifies that the installed `nft` can save and load a
-/// ruleset with the copy, because the host's firewall depends on that. Needs an empty network namespace.
+/// Translates `script` into the changes that create the copy. Also verifies that the installed
+/// `nft` can save and load a ruleset with the copy, because the host's firewall depends on that.
+/// Needs an empty network namespace.
 fn rehearse(name: &str, script: &str) -> Result<Vec<Change>, NetworkError> {
     run_script(script)?;
     let content = read_ruleset().map_err(failed_to("read the nftables rules"))?;
@@ -67,7 +71,8 @@ fn rehearse(name: &str, script: &str) -> Result<Vec<Change>, NetworkError> {
     Ok(content)
 }
 
-/// Returns the changes that create an owned table with all objects of this namespace, in the order of their dependencies.
+/// Returns the changes that create an owned table with all objects of this namespace, in the order
+/// of their dependencies.
 fn read_ruleset() -> io::Result<Vec<Change>> {
     let mut nftables = Nftables::open()?;
     let mut content =

@@ -63,8 +63,8 @@ pub(super) struct Pool {
 }
 
 impl Pool {
-    /// Leases the next free number in a cycle. An address thus rests for as long as possible, while DNS caches and
-    /// connections of its previous owner expire.
+    /// Leases the next free number in a cycle. An address thus rests for as long as possible, while
+    /// DNS caches and connections of its previous owner expire.
     pub(super) fn allocate(
         &mut self,
         subnets: Subnets,

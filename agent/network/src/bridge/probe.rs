@@ -1,8 +1,9 @@
 //! Tests whether the host's firewalls pass the packets of containers.
 //!
-//! A packet must pass the tables of all programs, so the bridge network's rules cannot overrule Docker or a firewall.
-//! The probe sends real packets from a namespace on the network, and so detects any kind of firewall. Only the kernel
-//! answers these packets, so a busy agent does not fail a test.
+//! A packet must pass the tables of all programs, so the bridge network's rules cannot overrule
+//! Docker or a firewall. The probe sends real packets from a namespace on the network, and so
+//! detects any kind of firewall. Only the kernel answers these packets, so a busy agent does not
+//! fail a test.
 
 use std::io;
 use std::net::{Ipv4Addr, TcpStream, UdpSocket};
@@ -31,7 +32,8 @@ pub(super) struct Probe {
 impl Probe {
     pub(super) fn create(gateway: Gateway, lease: &Lease) -> Result<Self, NetworkError> {
         let address = lease.subnets.address_v4(lease.number);
-        // Before Linux 5.14, the lowest address of a subnet is a broadcast address, to which `connect` fails.
+        // Before Linux 5.14, the lowest address of a subnet is a broadcast address, to which
+        // `connect` fails.
         UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))
             .and_then(|socket| socket.connect((address, ECHO_PORT)))
             .map_err(failed_to("create the probe for firewalls, which needs Linux 5.14"))?;
@@ -49,7 +51,8 @@ impl Probe {
         Ok(Self { namespace, address, gateway: lease.subnets.gateway_v4() })
     }
 
-    /// Fails with [`NetworkError::ForwardingBlocked`] if the host does not forward packets between containers.
+    /// Fails with [`NetworkError::ForwardingBlocked`] if the host does not forward packets between
+    /// containers.
     pub(super) fn check_forwarding(&self) -> Result<(), NetworkError> {
         let sender = self.namespace.enter(|| UdpSocket::bind((self.address, 0)));
         let is_forwarded = sender.and_then(|sender| self.receives(&sender, self.gateway));
@@ -59,7 +62,8 @@ impl Probe {
         Err(NetworkError::ForwardingBlocked { remedy: firewalls::remedy() })
     }
 
-    /// Fails with [`NetworkError::DnsBlocked`] if containers cannot reach the DNS server, even after `add_detour`.
+    /// Fails with [`NetworkError::DnsBlocked`] if containers cannot reach the DNS server, even
+    /// after `add_detour`.
     pub(super) fn check_dns(
         &self,
         add_detour: impl FnOnce() -> Result<(), NetworkError>,

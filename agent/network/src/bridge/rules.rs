@@ -1,7 +1,7 @@
 //! The nftables tables of the bridge network.
 //!
-//! The rules in `rules.nft` are the same for any number of containers, and the program `nft` loads them once. Port mappings
-//! change through netlink.
+//! The rules in `rules.nft` are the same for any number of containers, and the program `nft` loads
+//! them once. Port mappings change through netlink.
 
 use std::hash::{BuildHasher, RandomState};
 use std::io;
@@ -62,14 +62,16 @@ impl Rules {
     /// Makes the rules survive `flush ruleset` for as long as this value exists.
     pub(super) fn protect(&mut self, pool: &Pool) -> Result<(), NetworkError> {
         if self.owned.is_none() {
-            // The copy is made from a dump, which can skip elements while the kernel still enlarges a big set.
+            // The copy is made from a dump, which can skip elements while the kernel still enlarges
+            // a big set.
             let filters = self.filters.changes_since(&Filters::default());
             self.owned = Some(OwnedTable::create(&self.name, &self.script(pool), filters)?);
         }
         Ok(())
     }
 
-    /// Loads the table again if another program has deleted, replaced or extended it. Returns whether that was necessary.
+    /// Loads the table again if another program has deleted, replaced or extended it. Returns
+    /// whether that was necessary.
     pub(super) fn restore(&mut self, pool: &Pool) -> Result<bool, NetworkError> {
         let current = self.find_table(libc::NFPROTO_INET)?;
         if let Some(table) = current.filter(|table| self.table.as_ref() == Some(table)) {
@@ -133,7 +135,8 @@ impl Rules {
         self.change(&self.filters.role_changes(effect), pool)
     }
 
-    /// Returns the number of packets that the filter of a lease has dropped, if the lease has a filter.
+    /// Returns the number of packets that the filter of a lease has dropped, if the lease has a
+    /// filter.
     pub(super) fn denied_packets(&mut self, number: u32) -> Option<u64> {
         let chain = self.filters.chain(number)?;
         let mut packets = 0;
@@ -146,7 +149,8 @@ impl Rules {
         Some(packets)
     }
 
-    /// Builds a table from `pool` if it refuses the changes, as it does just after a firewall's reload.
+    /// Builds a table from `pool` if it refuses the changes, as it does just after a firewall's
+    /// reload.
     fn change(&mut self, changes: &[Change], pool: &Pool) -> Result<(), NetworkError> {
         if self.nftables.change(&self.name, changes).is_err() {
             self.table = None;

@@ -1,7 +1,8 @@
-//! Bandwidth limits: token bucket filters (`tc-tbf(8)`) on the host, where a container cannot remove them.
+//! Bandwidth limits: token bucket filters (`tc-tbf(8)`) on the host, where a container cannot
+//! remove them.
 //!
-//! A link can queue only the packets that it sends. The packets from a container therefore take a detour through an
-//! ifb link, which sends them back to the place that they came from.
+//! A link can queue only the packets that it sends. The packets from a container therefore take a
+//! detour through an ifb link, which sends them back to the place that they came from.
 
 use std::io;
 
@@ -34,7 +35,8 @@ const TC_LINKLAYER_ETHERNET: u8 = 1;
 
 const INGRESS_HANDLE: TcHandle = TcHandle { major: 0xffff, minor: 0 };
 
-/// Applies `bandwidth` to the host's end of a veth pair. This is fastest while that link is still down.
+/// Applies `bandwidth` to the host's end of a veth pair. This is fastest while that link is still
+/// down.
 pub(super) fn limit(
     links: &mut Links,
     veth: u32,

@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 use super::gateway::SLOTS;
 use crate::{Config, NetworkError};
 
-/// Ranges for the default subnet. The first range avoids the defaults of Docker, Podman and Kubernetes.
+/// Ranges for the default subnet. The first range avoids the defaults of Docker, Podman and
+/// Kubernetes.
 const PRIVATE_RANGES: [Ipv4Net; 3] = [
     Ipv4Net::new_assert(Ipv4Addr::new(10, 208, 0, 0), 12),
     Ipv4Net::new_assert(Ipv4Addr::new(172, 16, 0, 0), 12),
@@ -34,8 +35,8 @@ pub(super) struct Subnets {
 }
 
 impl Subnets {
-    /// Checks the configured subnets against the host's `routes`, or selects a default. Each slot has its own
-    /// candidates, so agents that start at the same time select different subnets.
+    /// Checks the configured subnets against the host's `routes`, or selects a default. Each slot
+    /// has its own candidates, so agents that start at the same time select different subnets.
     pub(super) fn choose(
         config: &Config,
         slot: usize,
@@ -48,7 +49,8 @@ impl Subnets {
         if let Some(cluster) = config.cluster_subnet_v6() {
             routes.retain(|route| !IpNet::V6(cluster).contains(route));
         }
-        // The smallest subnet holds the gateway and one container. IPv6 must have room for every IPv4 number.
+        // The smallest subnet holds the gateway and one container. IPv6 must have room for every
+        // IPv4 number.
         let host_bits = (v4.max_prefix_len() - v4.prefix_len()).max(2);
         for subnet in subnets.iter() {
             let max_prefix_len = subnet.max_prefix_len() - host_bits;

@@ -17,7 +17,8 @@ use crate::links::Links;
 use crate::services::DnsSockets;
 use crate::{Config, NetworkError, sysctl};
 
-/// Takes the place of an agent's directory. All trials share it, so a trial removes the leftovers of a killed trial.
+/// Takes the place of an agent's directory. All trials share it, so a trial removes the leftovers
+/// of a killed trial.
 const OWNER: &str = "/dev/null";
 
 /// The results of a temporary bridge network.
@@ -32,8 +33,8 @@ pub struct Trial {
 }
 
 impl Trial {
-    /// Builds a network with one container, and sends packets through the host's firewalls. The host's settings stay
-    /// unchanged. Blocks.
+    /// Builds a network with one container, and sends packets through the host's firewalls. The
+    /// host's settings stay unchanged. Blocks.
     ///
     /// # Errors
     /// The network cannot be built or removed.

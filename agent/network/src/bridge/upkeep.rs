@@ -1,4 +1,5 @@
-//! The work that `monitor` triggers: repairs of the tables, and the search for faults that only the operator can repair.
+//! The work that `monitor` triggers: repairs of the tables, and the search for faults that only the
+//! operator can repair.
 
 use std::fs;
 use std::time::Duration;
@@ -12,7 +13,8 @@ use crate::NetworkError;
 use crate::error::{failed_to, log_failure};
 use crate::nftables::Nftables;
 
-/// Pause before a failed setup is repeated. No launch may come to repeat it, because schedulers avoid the agent.
+/// Pause before a failed setup is repeated. No launch may come to repeat it, because schedulers
+/// avoid the agent.
 const SETUP_PAUSE: Duration = Duration::from_secs(30);
 
 impl Bridge {

@@ -20,11 +20,12 @@ use crate::{Bandwidth, NetworkError, sysctl};
 const CONTAINER_LINK: &str = "eth0";
 pub(crate) const ETHERNET_MTU: u32 = 1500;
 
-/// Without ARP, a link addresses every frame to its own MAC address. Both ends of a pair share that address, so
-/// neither end asks or believes the other.
+/// Without ARP, a link addresses every frame to its own MAC address. Both ends of a pair share that
+/// address, so neither end asks or believes the other.
 const FLAGS: LinkFlags = LinkFlags::Up.union(LinkFlags::Noarp);
 
-/// Older kernels handle changes of a link's carrier at least once a second, and mostly within a millisecond.
+/// Older kernels handle changes of a link's carrier at least once a second, and mostly within a
+/// millisecond.
 const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(1);
 const ACTIVATION_PAUSE: Duration = Duration::from_millis(1);
 
@@ -54,8 +55,8 @@ pub(super) fn create(
     activate(links, &name).map_err(failed_to("activate the veth pair"))
 }
 
-/// Waits until the host's end passes packets. A query makes newer kernels activate it at once; older kernels do so in the
-/// background.
+/// Waits until the host's end passes packets. A query makes newer kernels activate it at once;
+/// older kernels do so in the background.
 fn activate(links: &mut Links, name: &str) -> io::Result<()> {
     let begin = Instant::now();
     while !links.get(name)?.is_running && begin.elapsed() < ACTIVATION_TIMEOUT {
@@ -70,8 +71,8 @@ pub(super) fn existing(links: &mut Links, gateway: Gateway, number: u32) -> io::
     names.iter().filter_map(|name| optional(libc::ENODEV, links.index(name)).transpose()).collect()
 }
 
-/// Returns Ethernet's MTU, or the smaller MTU of a default route. Many networks drop the ICMP messages from which a
-/// peer could learn that MTU.
+/// Returns Ethernet's MTU, or the smaller MTU of a default route. Many networks drop the ICMP
+/// messages from which a peer could learn that MTU.
 pub(super) fn mtu(links: &mut Links, routes: &[Route]) -> io::Result<u32> {
     let defaults = routes.iter().filter(|route| route.destination.prefix_len() == 0);
     let uplinks = Vec::from_iter(defaults.map(|route| route.link_index));
@@ -79,14 +80,16 @@ pub(super) fn mtu(links: &mut Links, routes: &[Route]) -> io::Result<u32> {
     Ok(links.map(|link| link.mtu).fold(ETHERNET_MTU, u32::min))
 }
 
-/// Describes a pair whose second end is created inside `namespace`. Moving a link there later is as slow as a deletion.
+/// Describes a pair whose second end is created inside `namespace`. Moving a link there later is as
+/// slow as a deletion.
 fn attributes(lease: &Lease, namespace: &Namespace, mtu: u32) -> Vec<LinkAttribute> {
     const MAC_PREFIX: &[u8] = &[0x02, 0x6d];
     let address = lease.subnets.address_v4(lease.number);
     let mut attributes = vec![
         LinkAttribute::Address([MAC_PREFIX, &address.octets()].concat()),
         LinkAttribute::Mtu(mtu),
-        // By default the kernel creates a queue for each CPU, and then waits while it removes all but one.
+        // By default the kernel creates a queue for each CPU, and then waits while it removes all
+        // but one.
         LinkAttribute::NumTxQueues(1),
         LinkAttribute::NumRxQueues(1),
     ];

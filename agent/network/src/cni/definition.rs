@@ -80,7 +80,8 @@ pub(super) fn find<'a>(
 }
 
 impl Definition {
-    /// Completes the plugins' configurations for one container. Fails if no plugin would apply its mappings or limits.
+    /// Completes the plugins' configurations for one container. Fails if no plugin would apply its
+    /// mappings or limits.
     pub(super) fn endpoint(
         &self,
         interface: String,
@@ -152,7 +153,8 @@ impl Plugin {
         self.capabilities.get(capability) == Some(&Value::Bool(true))
     }
 
-    /// Passes labels and addresses as CNI's conventions say, and labels also as Mesos does. The operator's values win.
+    /// Passes labels and addresses as CNI's conventions say, and labels also as Mesos does. The
+    /// operator's values win.
     fn add_args(&mut self, membership: &Membership) {
         let Membership { name, labels, addresses, .. } = membership;
         let labels =

@@ -23,7 +23,8 @@ const MAX_MESSAGE_CHARS: usize = 1000;
 /// The environment variable by which a restarted agent recognises its plugins.
 const OWNER_VARIABLE: &str = "MEZZO_CNI_OWNER";
 
-/// A plugin and its children, such as an IPAM plugin. Dropping it kills them, unless the plugin has been waited for.
+/// A plugin and its children, such as an IPAM plugin. Dropping it kills them, unless the plugin has
+/// been waited for.
 struct ProcessGroup(Child);
 
 impl Drop for ProcessGroup {

@@ -36,7 +36,8 @@ const IPV4_ADDRESS_BYTES: u32 = 4;
 const FIRST_REGISTER: u32 = libc::NFT_REG_1 as u32;
 const SECOND_REGISTER: u32 = libc::NFT_REG_2 as u32;
 
-/// Encodes `meta l4proto PROTOCOL dnat to TARGET`. Without the test of the protocol, `nft` cannot load the saved rule.
+/// Encodes `meta l4proto PROTOCOL dnat to TARGET`. Without the test of the protocol, `nft` cannot
+/// load the saved rule.
 pub(crate) fn destination_nat(protocol: u8, target: SocketAddr) -> [Attributes; 5] {
     let family = if target.is_ipv4() { libc::NFPROTO_IPV4 } else { libc::NFPROTO_IPV6 };
     let translate = Attributes::new()
@@ -85,7 +86,8 @@ pub(crate) fn counted_packets(rule: &Attributes) -> Option<u64> {
     Some(u64::from_be_bytes(data.bytes(COUNTER_PACKETS)?.try_into().ok()?))
 }
 
-/// Encodes `set NAME { type ipv4_addr; }`. The kernel demands an `id`, although rules refer to the name.
+/// Encodes `set NAME { type ipv4_addr; }`. The kernel demands an `id`, although rules refer to the
+/// name.
 pub(crate) fn address_set(name: &str, id: u32) -> Attributes {
     // The kernel only stores this number for `nft`.
     const IPV4_ADDRESS_TYPE: u32 = 7;

@@ -1,6 +1,7 @@
 //! The netlink messages of nftables, with the numbers of `linux/netfilter/nf_tables.h`.
 //!
-//! Attributes stay in the kernel's encoding, so that a rule with any expression can be copied unchanged.
+//! Attributes stay in the kernel's encoding, so that a rule with any expression can be copied
+//! unchanged.
 
 use netlink_packet_core::{
     DecodeError, NLA_ALIGNTO, NLA_F_NESTED, NLA_HEADER_SIZE, NetlinkDeserializable, NetlinkHeader,
@@ -26,7 +27,8 @@ pub(crate) const SET_KEY_BYTES: u16 = 5;
 pub(crate) const SET_ID: u16 = 10;
 pub(crate) const SET_ELEMENTS: u16 = 3;
 
-/// The flag of a table that only its creator's socket can change, and that ends with that socket (Linux 5.12).
+/// The flag of a table that only its creator's socket can change, and that ends with that socket
+/// (Linux 5.12).
 pub(crate) const OWNER_FLAG: u32 = 2;
 
 const SUBSYSTEM: u16 = libc::NFNL_SUBSYS_NFTABLES as u16;

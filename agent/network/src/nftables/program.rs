@@ -24,7 +24,8 @@ pub(crate) fn run_script(script: &str) -> Result<String, NetworkError> {
 }
 
 fn run_nft(script: &str) -> io::Result<Output> {
-    // With a pipe, a crash of the agent could cut the script short, and nft would apply the first part.
+    // With a pipe, a crash of the agent could cut the script short, and nft would apply the first
+    // part.
     let mut input = File::from(memfd_create("rules.nft", MFdFlags::MFD_CLOEXEC)?);
     input.write_all(script.as_bytes())?;
     input.rewind()?;

@@ -1,6 +1,7 @@
 //! Attacks on the bridge network, by a container with all capabilities or by another machine.
 //!
-//! To show that a datagram was dropped, a test sends a permitted datagram afterwards, which must arrive first.
+//! To show that a datagram was dropped, a test sends a permitted datagram afterwards, which must
+//! arrive first.
 
 use std::io::{ErrorKind, Read};
 
@@ -169,7 +170,8 @@ fn router_keeps_routing() {
     outside.reach(Tcp, (ip("10.0.2.2"), 80), &inside);
 }
 
-/// Connects a machine with the addresses `10.0.N.2` and `fd0N::2`, whose default routes lead to the host.
+/// Connects a machine with the addresses `10.0.N.2` and `fd0N::2`, whose default routes lead to the
+/// host.
 fn routed_neighbour(machine: &Machine, n: u8) -> Node {
     let (host, neighbour) = (&machine.host, machine.host.run(Node::unshare));
     host.sh(&format!("ip link add lan{n} type veth peer name lan{n} netns {}", neighbour.path()));

@@ -27,7 +27,8 @@ fn define_blue(machine: &Machine, chained: &[Value]) {
     fs::write(machine.path("blue.conflist"), definition.to_string()).unwrap();
 }
 
-/// Installs a plugin that runs `cases`, the branches of a shell `case` for the command, in the machine's directory.
+/// Installs a plugin that runs `cases`, the branches of a shell `case` for the command, in the
+/// machine's directory.
 fn script_plugin(machine: &Machine, cases: &str) -> Value {
     let script = format!(
         "#!/bin/sh\ncd $(dirname $0); cat >$CNI_COMMAND; case $CNI_COMMAND in {cases};; esac"
@@ -189,7 +190,8 @@ fn dying_plugin_leaks_nothing_and_gets_del_again() {
 #[test]
 fn restart_during_add_kills_plugin_and_leaks_nothing() {
     let machine = Machine::new();
-    // A dropped agent kills its plugins. In a session of its own, the process survives as it would after a crash.
+    // A dropped agent kills its plugins. In a session of its own, the process survives as it would
+    // after a crash.
     define_blue(
         &machine,
         &[script_plugin(&machine, "ADD) setsid sh -c 'echo $$ >pid; exec sleep 600'")],

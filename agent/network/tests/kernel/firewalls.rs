@@ -11,7 +11,8 @@ const ENABLE_UFW: &str =
     "mount -t tmpfs tmpfs /run; mount -t tmpfs tmpfs /etc/ufw; mkdir /etc/ufw/applications.d
     cp /usr/share/ufw/iptables/*.rules /usr/share/ufw/ufw.conf /etc/ufw; ufw --force enable";
 
-/// Waits for a problem whose message contains `fragment`, runs the message's commands, and waits for the problem's end.
+/// Waits for a problem whose message contains `fragment`, runs the message's commands, and waits
+/// for the problem's end.
 fn repair(machine: &Machine, agent: &Agent, fragment: &str) {
     let problem = agent.networks.bridge_problem();
     let message = eventually(fragment, || {
@@ -23,7 +24,8 @@ fn repair(machine: &Machine, agent: &Agent, fragment: &str) {
     wait_until("the problem has ended", || problem.borrow().is_none());
 }
 
-/// Breaks a network that has no containers with `script`. After the remedy and `reload`, traffic must pass both ways.
+/// Breaks a network that has no containers with `script`. After the remedy and `reload`, traffic
+/// must pass both ways.
 fn assert_repairable(script: &str, fragment: &str, reload: &str) {
     let machine = Machine::new();
     let (remote, agent) = (machine.remote(), machine.agent(Config::default()));

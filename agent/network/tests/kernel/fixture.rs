@@ -47,8 +47,8 @@ impl Machine {
         fs::read_to_string(self.path(name)).unwrap_or_default()
     }
 
-    /// Connects another machine, which knows only the addresses 192.0.2.1 and 2001:db8::1 of the host. Its own
-    /// addresses end with 2.
+    /// Connects another machine, which knows only the addresses 192.0.2.1 and 2001:db8::1 of the
+    /// host. Its own addresses end with 2.
     pub fn remote(&self) -> Node {
         let remote = self.host.run(Node::unshare);
         self.host.sh(&format!("ip link add wire type veth peer name wire netns {}", remote.path()));
@@ -211,7 +211,8 @@ pub const LIMITS: Bandwidth = Bandwidth {
     outbound_bytes_per_second: NonZeroU64::new(1_000_000),
 };
 
-/// Measures both directions of a container with [`LIMITS`] and the host port 8000. The lower bounds allow for a busy machine.
+/// Measures both directions of a container with [`LIMITS`] and the host port 8000. The lower bounds
+/// allow for a busy machine.
 pub fn assert_limited(host: &Node, container: &Node) {
     wait_until("both directions reach their lower bounds", || {
         let (outside, inside) = host.stream_to((ip("127.0.0.1"), 8000), container);

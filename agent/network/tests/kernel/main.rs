@@ -1,5 +1,5 @@
-//! Tests with real traffic and the reference CNI plugins. They need root. Each test has a network namespace of its own,
-//! which plays the host.
+//! Tests with real traffic and the reference CNI plugins. They need root. Each test has a network
+//! namespace of its own, which plays the host.
 
 mod attacks;
 mod bridge;

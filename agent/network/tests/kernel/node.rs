@@ -14,7 +14,8 @@ use nix::sched::{CloneFlags, setns, unshare};
 /// Limit for waits that should succeed.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A network namespace: the host, a container or another machine. Its code runs with all capabilities.
+/// A network namespace: the host, a container or another machine. Its code runs with all
+/// capabilities.
 pub struct Node {
     pub namespace: OwnedFd,
     pub attachment: Attachment,
@@ -57,7 +58,8 @@ impl Node {
         String::from_utf8(output.stdout).unwrap().trim().to_owned()
     }
 
-    /// Returns the names of the links other than `lo`. Omits the idle tunnels that some kernels put into every namespace.
+    /// Returns the names of the links other than `lo`. Omits the idle tunnels that some kernels put
+    /// into every namespace.
     pub fn links(&self) -> Vec<String> {
         let lines = self.sh("for kind in bridge veth ifb; do ip -brief link show type $kind; done");
         lines.lines().filter_map(|line| line.split([' ', '@']).next()).map(str::to_owned).collect()
@@ -87,8 +89,8 @@ impl Node {
         io::read_to_string(self.connect(target).unwrap()).unwrap()
     }
 
-    /// Sends a request to `target`, and has `server` answer it at port 80. Returns the client's address as the server
-    /// sees it.
+    /// Sends a request to `target`, and has `server` answer it at port 80. Returns the client's
+    /// address as the server sees it.
     #[track_caller]
     pub fn reach(&self, protocol: Protocol, target: (IpAddr, u16), server: &Node) -> IpAddr {
         let peer = match protocol {

@@ -16,7 +16,8 @@ use crate::api::encoding::HttpError;
 use crate::api::operator::missing_field;
 use crate::nested::{Entry, Termination};
 
-/// A call in one form for both of Mesos' spellings, such as `WAIT_CONTAINER` and `WAIT_NESTED_CONTAINER`.
+/// A call in one form for both of Mesos' spellings, such as `WAIT_CONTAINER` and
+/// `WAIT_NESTED_CONTAINER`.
 pub(in crate::api) enum ContainerCall {
     Launch(Box<LaunchContainer>),
     Wait { name: ContainerId, is_deprecated: bool },

@@ -1,4 +1,5 @@
-//! Lets an executor use its token for the containers that are nested in its own container, as in Mesos.
+//! Lets an executor use its token for the containers that are nested in its own container, as in
+//! Mesos.
 
 use std::sync::Arc;
 
@@ -15,8 +16,8 @@ use super::ContainerApi;
 use crate::api::encoding::HttpError;
 use crate::api::{Context, endpoint, operator};
 
-/// Adds the middleware that takes the operator calls with an executor's token. It must run before the authentication,
-/// which does not know these tokens.
+/// Adds the middleware that takes the operator calls with an executor's token. It must run before
+/// the authentication, which does not know these tokens.
 pub(crate) fn accept_executor_tokens(router: Router, context: Context) -> Router {
     let context = Arc::new(context);
     router.layer(from_fn(move |request: Request, next: Next| {

@@ -182,7 +182,8 @@ impl ContainerApi {
     }
 }
 
-/// Returns the error for a task that is unknown, or hidden from the caller. The error does not reveal which.
+/// Returns the error for a task that is unknown, or hidden from the caller. The error does not
+/// reveal which.
 fn unknown_task(caller: &Caller, task: &TaskId, kind: &Kind) -> HttpError {
     let (request, action) = match kind {
         Kind::Attach(_) => ("ATTACH to", Action::AttachContainersOutput),
@@ -220,7 +221,8 @@ fn helper(verb: &str, argument: String) -> Result<(Exec, Option<Arc<OwnedFd>>), 
 
 async fn receive(requests: &mut Messages) -> Result<Option<Incoming>, Status> {
     let Some(bytes) = requests.message().await? else { return Ok(None) };
-    // The command may take long to read the message, which must not hold up the server's memory budget.
+    // The command may take long to read the message, which must not hold up the server's memory
+    // budget.
     requests.release();
     let request: SessionRequest = mezzo_proto::decode_checked(&bytes)
         .map_err(|error| Status::invalid_argument(error.to_string()))?;

@@ -1,4 +1,5 @@
-//! Authorizes and validates a new container. The containerizer keeps a nested container within its parent's privileges.
+//! Authorizes and validates a new container. The containerizer keeps a nested container within its
+//! parent's privileges.
 
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
@@ -92,9 +93,11 @@ impl Launch {
         Err(HttpError::new(StatusCode::BAD_REQUEST, rule))
     }
 
-    /// Refuses the data that only the framework may hand out. Access to one task must not open the data of all its tasks.
+    /// Refuses the data that only the framework may hand out. Access to one task must not open the
+    /// data of all its tasks.
     fn check_framework_data(&self) -> Result<(), HttpError> {
-        // An executor may pass on a stored secret of its task, which has both a value and its reference.
+        // An executor may pass on a stored secret of its task, which has both a value and its
+        // reference.
         let is_reference = |secret: &v1::Secret| secret.r#type() == v1::secret::Type::Reference;
         let variables = self
             .task
@@ -231,7 +234,8 @@ impl ContainerApi {
         Ok(self.nested.launch(record, spec, output)?)
     }
 
-    /// Waits until the command runs. Removes a container that could not start, so that the call can be repeated.
+    /// Waits until the command runs. Removes a container that could not start, so that the call can
+    /// be repeated.
     pub(super) async fn finish_launch(&self, entry: &Entry) -> Result<(), HttpError> {
         entry.launched().await;
         if entry.has_ended() {

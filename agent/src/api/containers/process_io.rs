@@ -31,7 +31,8 @@ use crate::api::operator::missing_field;
 const RECORDIO: &str = "application/recordio";
 /// Interval of the heartbeats that keep proxies from closing a silent stream, as in Mesos.
 const HEARTBEAT_SECONDS: u32 = 30;
-/// Time for which input is discarded after its container has ended. Clients fail if the response cuts off their request.
+/// Time for which input is discarded after its container has ended. Clients fail if the response
+/// cuts off their request.
 const INPUT_GRACE: Duration = Duration::from_secs(5);
 
 /// Returns whether the request's body is a stream of calls.
@@ -63,7 +64,8 @@ impl ContainerApi {
             Type::AttachContainerOutput => self.attach_output(caller, call).await?,
             _ => self.start_session(caller, call).await?,
         };
-        // `ProcessIO` has no message for an error. An error aborts the response instead, which every client notices.
+        // `ProcessIO` has no message for an error. An error aborts the response instead, which
+        // every client notices.
         let records = stream::try_unfold(events, next_message).map_ok(move |message| {
             recordio::encode(&match encoding {
                 Encoding::Json => json::to_vec(&message),
@@ -111,8 +113,8 @@ impl ContainerApi {
         audited(caller, request, start).await.map(|(_, events)| events)
     }
 
-    /// Answers ATTACH_CONTAINER_INPUT when the stream or the container has ended. The first record must arrive within
-    /// `patience`.
+    /// Answers ATTACH_CONTAINER_INPUT when the stream or the container has ended. The first record
+    /// must arrive within `patience`.
     pub(in crate::api) async fn receive_input(
         &self,
         parts: &Parts,

@@ -1,8 +1,8 @@
 //! Connects a caller to a command, whatever the protocol.
 //!
-//! The output of a command that a session has started comes straight from its supervisor, and the command waits for a
-//! slow caller. A caller that attaches must never stall a task. It therefore reads the log files, and gets an error if
-//! output is missing there.
+//! The output of a command that a session has started comes straight from its supervisor, and the
+//! command waits for a slow caller. A caller that attaches must never stall a task. It therefore
+//! reads the log files, and gets an error if output is missing there.
 
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
@@ -31,8 +31,8 @@ pub(super) enum Event {
     Ended(Termination),
 }
 
-/// The events of a command. Dropping them kills the processes that the session has started. An error means that
-/// output is missing, and must end the session.
+/// The events of a command. Dropping them kills the processes that the session has started. An
+/// error means that output is missing, and must end the session.
 pub(super) type Events = BoxStream<'static, Result<Event, FileError>>;
 
 /// Ends the named session when its caller has gone.
@@ -107,8 +107,8 @@ impl ContainerApi {
         Ok((exec.input(), stream::unfold(Some(exec), next_event).map(Ok).boxed()))
     }
 
-    /// Starts a checked session under its name, so that other calls can refer to it. With an image, the session is a
-    /// container that sees the processes of `parent`.
+    /// Starts a checked session under its name, so that other calls can refer to it. With an image,
+    /// the session is a container that sees the processes of `parent`.
     pub(super) async fn launch_session(
         &self,
         caller: &Caller,
@@ -152,7 +152,8 @@ impl ContainerApi {
         }
     }
 
-    /// Follows the log files of a container until it ends. With `replay`, begins with the earlier output.
+    /// Follows the log files of a container until it ends. With `replay`, begins with the earlier
+    /// output.
     pub(super) async fn output(
         &self,
         caller: &Caller,

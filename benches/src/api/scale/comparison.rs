@@ -1,7 +1,9 @@
-//! Compares the master's CPU time per launch with that of another build (`cargo xtask bench --against … api/scale`).
+//! Compares the master's CPU time per launch with that of another build
+//! (`cargo xtask bench --against … api/scale`).
 //!
-//! The builds take turns, because even an idle cluster of this size would disturb the other cluster. Both run under the
-//! light load: the cost of a launch depends on the rate, so both must reach the same rate.
+//! The builds take turns, because even an idle cluster of this size would disturb the other
+//! cluster. Both run under the light load: the cost of a launch depends on the rate, so both must
+//! reach the same rate.
 
 use std::path::Path;
 
@@ -13,7 +15,8 @@ use crate::api::Fixture;
 use crate::conditions::Conditions;
 use crate::result::{Baseline, Measurement};
 
-/// The index of the build in each turn. The symmetric order cancels a steady drift of the machine's speed.
+/// The index of the build in each turn. The symmetric order cancels a steady drift of the machine's
+/// speed.
 const TURNS: [usize; 4] = [0, 1, 1, 0];
 
 pub async fn measure(other: &Path, size: &Size) -> Result<Vec<Measurement>> {

@@ -1,5 +1,5 @@
-//! Two machines without Mezzo, each with a namespace behind a veth pair. A VXLAN link with the kernel's defaults
-//! connects the machines. They have no firewall and no connection tracking.
+//! Two machines without Mezzo, each with a namespace behind a veth pair. A VXLAN link with the
+//! kernel's defaults connects the machines. They have no firewall and no connection tracking.
 
 use std::process::{Child, Command, Stdio};
 
@@ -35,7 +35,8 @@ impl Drop for HandMadeTunnel {
     }
 }
 
-/// Connects the machine `own` to the machine `peer`, and returns a new namespace with the address `10.79.OWN.2`.
+/// Connects the machine `own` to the machine `peer`, and returns a new namespace with the address
+/// `10.79.OWN.2`.
 fn set_up(machines: &Network, own: usize, peer: usize) -> Result<Host> {
     let namespace = Host::new()?;
     let remote = Network::address(peer);

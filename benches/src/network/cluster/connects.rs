@@ -12,7 +12,8 @@ pub const SERVER: &str = "connect-server";
 pub const CLIENT: &str = "connect-client";
 
 const PORT: u16 = 9000;
-/// Number of connections to each address in a round. All rounds together need fewer ports than the client has.
+/// Number of connections to each address in a round. All rounds together need fewer ports than the
+/// client has.
 const CONNECTIONS: usize = 200;
 
 /// Accepts connections, and closes them at once.
@@ -23,7 +24,8 @@ pub fn serve() -> Result<()> {
     }
 }
 
-/// Connects to the stable address of `name` and to `address` in turn. Prints both medians in microseconds, as JSON.
+/// Connects to the stable address of `name` and to `address` in turn. Prints both medians in
+/// microseconds, as JSON.
 pub fn compare(name: &str, address: &str) -> Result<()> {
     let stable = (name, PORT).to_socket_addrs()?.next().context("the name has no address")?;
     let direct = SocketAddr::new(address.parse()?, PORT);

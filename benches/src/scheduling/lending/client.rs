@@ -34,7 +34,8 @@ pub fn task(cpus: f64, command: &str) -> Task {
 }
 
 impl Client {
-    /// Subscribes, and returns when `count` copies of `task` run. Without a count, it fills one offer.
+    /// Subscribes, and returns when `count` copies of `task` run. Without a count, it fills one
+    /// offer.
     pub async fn launch(
         cluster: &Cluster,
         framework: Framework,

@@ -22,7 +22,8 @@ pub async fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<(
     Ok(())
 }
 
-/// Returns the number of batch tasks, and the milliseconds that the launch in the guaranteed role takes.
+/// Returns the number of batch tasks, and the milliseconds that the launch in the guaranteed role
+/// takes.
 async fn round(lends: bool) -> Result<(f64, f64)> {
     let cluster = start_cluster(16, if lends { "--lend=unallocated" } else { "--lend=off" })?;
     set_quota(&cluster, "web", "--guarantee=cpus:12")?;

@@ -16,7 +16,8 @@ use crate::launch::Sizes;
 use crate::result::{Goal, Measurement, median};
 
 const LOOP: &str = "while :; do :; done";
-/// Number of the agent's samples, one per second, within which a harmful borrower should be evicted.
+/// Number of the agent's samples, one per second, within which a harmful borrower should be
+/// evicted.
 const SAMPLES_MAX: u8 = 6;
 
 /// A service that has requested all CPUs of an agent with `--lend unused`.
@@ -64,7 +65,8 @@ impl Oversubscription {
         Ok(())
     }
 
-    /// Returns the service's latency in milliseconds and the idle percentage of the CPUs, during one second.
+    /// Returns the service's latency in milliseconds and the idle percentage of the CPUs, during
+    /// one second.
     async fn measure(&mut self) -> Result<(f64, f64)> {
         let (idle_before, total_before) = cpu_ticks(&self.cpus)?;
         let latency_ms = self.service.work(1).await?;
@@ -83,7 +85,8 @@ fn draw(file: &str, title: &str, unit: &str, rounds: &Rounds) -> Result<()> {
     plot::linear(file, title, ("round", unit), &lines)
 }
 
-/// Runs a guilty and an innocent borrower at the same time, each with its own agent, service and CPU.
+/// Runs a guilty and an innocent borrower at the same time, each with its own agent, service and
+/// CPU.
 pub async fn evictions(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let [first, second, ..] = usable_cpus()?[..] else { bail!("this benchmark needs two CPUs") };
     let (mut samples, mut mistakes) = (Vec::new(), 0.0);
@@ -134,7 +137,8 @@ fn cluster_without_idle() -> Result<Cluster> {
     Ok(cluster)
 }
 
-/// Gives the agent's two root cgroups the same high weight, so that other load on the host causes little delay.
+/// Gives the agent's two root cgroups the same high weight, so that other load on the host causes
+/// little delay.
 fn outrank_host(cluster: &Cluster) -> Result<()> {
     for hierarchy in cluster.cgroups() {
         for suffix in ["", "-revocable"] {

@@ -40,7 +40,8 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
         let time = begin.elapsed();
         victims = victims.max(cluster.master_metric("master/containers_preempted")?);
 
-        // The baseline states no demand, and so waits for the tasks to end. The next round starts meanwhile.
+        // The baseline states no demand, and so waits for the tasks to end. The next round starts
+        // meanwhile.
         set_quota(&cluster, "patient", &guarantee)?;
         pending.push(runtime.spawn(async move {
             Client::launch(&cluster, framework("patient"), &long, Some(SLOTS)).await?;

@@ -64,7 +64,8 @@ fn fixture(setup: Setup, agents: u32) -> Result<Fixture> {
                 .flat_map(|role| (0..BRANCHES).map(move |index| format!("{role}/r{index}")))
                 .collect();
         }
-        // Each role is guaranteed half of its share of the 24 CPUs per agent, and limited to twice that share.
+        // Each role is guaranteed half of its share of the 24 CPUs per agent, and limited to twice
+        // that share.
         let cpus = |per_agent: u32| {
             [(ResourceName::CPUS, Scalar::from_units(per_agent * agents / BRANCHES.pow(level)))]
         };

@@ -1,7 +1,7 @@
 //! A service that uses 20 % of each of its CPUs, and measures its own latency.
 //!
-//! The service runs as a task and connects to the benchmark. For each byte that it receives, it works for that many
-//! seconds and answers with its mean latency.
+//! The service runs as a task and connects to the benchmark. For each byte that it receives, it
+//! works for that many seconds and answers with its mean latency.
 
 use std::io::{Read, Write};
 use std::time::{Duration, Instant};
@@ -65,7 +65,8 @@ pub fn serve(address: &str) -> Result<()> {
     Ok(())
 }
 
-/// Requests arrive on schedule even if the thread is late, so a delay counts for every request that it affects.
+/// Requests arrive on schedule even if the thread is late, so a delay counts for every request that
+/// it affects.
 fn mean_latency_ms(duration: Duration) -> f64 {
     let (begin, requests) = (Instant::now(), duration.div_duration_f64(PERIOD) as u32);
     let latencies = (1..=requests).map(|number| {

@@ -12,13 +12,13 @@ use crate::output::failure::warn;
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Autoscaling")]
 pub(super) struct AutoscaleFlags {
-    /// Range in which the number of instances follows the load, or `off` to keep the current number. With a minimum of
-    /// 0, an idle app sleeps until a routed request arrives.
+    /// Range in which the number of instances follows the load, or `off` to keep the current
+    /// number. With a minimum of 0, an idle app sleeps until a routed request arrives.
     #[arg(long, value_name = "MIN-MAX", value_parser = parse_bounds)]
     autoscale: Option<Bounds>,
 
-    /// Load per instance to aim at: cpu=70% (of --cpus), concurrency=10 (open requests) or run-queue-delay=20% (of the
-    /// time); may be repeated, and replaces all earlier targets.
+    /// Load per instance to aim at: cpu=70% (of --cpus), concurrency=10 (open requests) or
+    /// run-queue-delay=20% (of the time); may be repeated, and replaces all earlier targets.
     #[arg(long, value_name = "METRIC=VALUE", value_parser = parse_target)]
     target: Vec<(LoadMetric, f64)>,
 

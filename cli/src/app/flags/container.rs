@@ -12,7 +12,8 @@ use crate::task::run::parse_docker_option;
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Container")]
 pub(super) struct ContainerFlags {
-    /// Container image, such as nginx:1.29. As with `docker run`, the command follows the image's entrypoint.
+    /// Container image, such as nginx:1.29. As with `docker run`, the command follows the image's
+    /// entrypoint.
     #[arg(long)]
     pub(super) image: Option<String>,
 
@@ -20,7 +21,8 @@ pub(super) struct ContainerFlags {
     #[arg(long)]
     always_pull: bool,
 
-    /// Secret with registry credentials, as a Docker configuration file [default: the role's `mezzo secret login`]
+    /// Secret with registry credentials, as a Docker configuration file [default: the role's
+    /// `mezzo secret login`]
     #[arg(long, value_name = "SECRET")]
     pull_secret: Option<String>,
 
@@ -32,10 +34,12 @@ pub(super) struct ContainerFlags {
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse_docker_option)]
     docker_option: Vec<(String, String)>,
 
-    /// Mount an absolute path of the agent, ./PATH of the sandbox, or an external volume; may be repeated. For a local file, use --file.
+    /// Mount an absolute path of the agent, ./PATH of the sandbox, or an external volume; may be
+    /// repeated. For a local file, use --file.
     ///
-    /// OPTIONS are separated by commas; ro forbids writing. With driver=DRIVER, SOURCE names a volume of a plugin;
-    /// opt=KEY=VALUE passes an option to the plugin, and shared allows several writers at once.
+    /// OPTIONS are separated by commas; ro forbids writing. With driver=DRIVER, SOURCE names a
+    /// volume of a plugin; opt=KEY=VALUE passes an option to the plugin, and shared allows several
+    /// writers at once.
     #[arg(short, long, value_name = "SOURCE:TARGET[:OPTIONS]", value_parser = parse_volume)]
     volume: Vec<Value>,
 }

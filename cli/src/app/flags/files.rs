@@ -12,11 +12,13 @@ const FIELD: &str = "mezzo/files";
 
 #[derive(Debug, clap::Args)]
 pub(super) struct FileFlags {
-    /// Send a local text file to the tasks; may be repeated. Users who can view the definition can read the file.
+    /// Send a local text file to the tasks; may be repeated. Users who can view the definition can
+    /// read the file.
     ///
-    /// A relative PATH is in the sandbox; an absolute PATH needs an image. OPTIONS are separated by commas: template
-    /// replaces {{ NAME }} by the task's variable, which may be a secret; mode=0755 sets the permissions; container=NAME
-    /// selects one container of a pod. An update keeps the earlier options, unless --file-rm names the same PATH.
+    /// A relative PATH is in the sandbox; an absolute PATH needs an image. OPTIONS are separated by
+    /// commas: template replaces {{ NAME }} by the task's variable, which may be a secret;
+    /// mode=0755 sets the permissions; container=NAME selects one container of a pod. An update
+    /// keeps the earlier options, unless --file-rm names the same PATH.
     #[arg(long, value_name = "LOCAL:PATH[:OPTIONS]", value_parser = read_file_flag)]
     file: Vec<ConfigFile>,
 

@@ -11,12 +11,13 @@ use crate::task::run::parse_allowed_role;
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Network")]
 pub(crate) struct NetworkFlags {
-    /// Network to join: cluster, host, bridge, or the name of a CNI network [default: cluster with --image and without
-    /// --ports, if that network is on; else bridge with --publish; else host]
+    /// Network to join: cluster, host, bridge, or the name of a CNI network [default: cluster with
+    /// --image and without --ports, if that network is on; else bridge with --publish; else host]
     #[arg(long, alias = "net", value_name = "NAME")]
     network: Option<String>,
 
-    /// Accept connections on the cluster network only from tasks of this role; may be repeated. Published ports stay open.
+    /// Accept connections on the cluster network only from tasks of this role; may be repeated.
+    /// Published ports stay open.
     #[arg(long, value_name = "ROLE", group = "clients")]
     #[arg(value_delimiter = ',', value_parser = parse_allowed_role)]
     allow_from: Vec<String>,
@@ -36,7 +37,8 @@ impl NetworkFlags {
         if let Some(name) = &self.network {
             join(name, draft);
         } else if has_policy && draft.prefers_cluster_network() {
-            // No other network would do. If this network is off, the scheduler says how to turn it on.
+            // No other network would do. If this network is off, the scheduler says how to turn it
+            // on.
             join(CLUSTER_NETWORK, draft);
         }
         draft.set("mezzo/allowFrom", &self.allow_from);
@@ -46,7 +48,8 @@ impl NetworkFlags {
         }
     }
 
-    /// Refuses an update in which `--publish` has chosen a network, because the app's clients would lose its other ports.
+    /// Refuses an update in which `--publish` has chosen a network, because the app's clients would
+    /// lose its other ports.
     pub(in crate::app) fn check_update(&self, draft: &Draft) -> Result<(), Failure> {
         if draft.is_new() || self.network.is_some() || draft.changes["networks"].is_null() {
             return Ok(());
@@ -57,7 +60,8 @@ impl NetworkFlags {
 }
 
 impl Draft {
-    /// Returns whether this is a new definition with an image, for which no flag has chosen a network.
+    /// Returns whether this is a new definition with an image, for which no flag has chosen a
+    /// network.
     pub(in crate::app) fn prefers_cluster_network(&self) -> bool {
         let mut options = self.get("container/docker/parameters").as_array().into_iter().flatten();
         self.is_new()
@@ -110,7 +114,8 @@ mod tests {
         service: ServiceFlags,
     }
 
-    /// Returns the app that the flags produce where the cluster network is on, or `None` if they are refused.
+    /// Returns the app that the flags produce where the cluster network is on, or `None` if they
+    /// are refused.
     fn define(old: Option<App>, line: &str) -> Option<App> {
         let flags = Flags::parse_from(["app"].into_iter().chain(line.split(' ')));
         let (mut draft, mode) = match &old {

@@ -18,8 +18,8 @@ pub(super) fn publish(ports: &[Port], draft: &mut Draft) {
     *draft.field("portDefinitions") = Value::Null;
 }
 
-/// Gives an app on the cluster network `count` ports whose numbers the scheduler chooses. They stay private, except that
-/// routers need a host port for the ports at the positions `routed`.
+/// Gives an app on the cluster network `count` ports whose numbers the scheduler chooses. They stay
+/// private, except that routers need a host port for the ports at the positions `routed`.
 pub(super) fn number_on_cluster(count: Option<usize>, routed: &[usize], draft: &mut Draft) {
     let mut mappings = match count {
         Some(count) => vec![json!({}); count],
@@ -37,7 +37,8 @@ pub(super) fn number_on_cluster(count: Option<usize>, routed: &[usize], draft: &
     }
 }
 
-/// Joins the TCP and the UDP mapping of a host port, because a definition may name each host port only once.
+/// Joins the TCP and the UDP mapping of a host port, because a definition may name each host port
+/// only once.
 fn mappings(ports: &[Port]) -> Vec<Value> {
     let mut mappings: Vec<Value> = Vec::new();
     for port in ports {

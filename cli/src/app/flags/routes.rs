@@ -11,12 +11,13 @@ use crate::output::failure::warn;
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Routes")]
 pub(super) struct RouteFlags {
-    /// Address that the routers forward to the app's first port: HOST, https://HOST/PATH, grpc://HOST or tcp://:PORT; may
-    /// be repeated. Append ?portIndex=1 for the second port.
+    /// Address that the routers forward to the app's first port: HOST, https://HOST/PATH,
+    /// grpc://HOST or tcp://:PORT; may be repeated. Append ?portIndex=1 for the second port.
     #[arg(long, value_name = "URL")]
     route: Vec<Route>,
 
-    /// Secret with the certificate chain and the key in PEM, for the https and grpc routes [default: from ACME]
+    /// Secret with the certificate chain and the key in PEM, for the https and grpc routes
+    /// [default: from ACME]
     #[arg(long, value_name = "SECRET")]
     certificate: Option<String>,
 
@@ -24,7 +25,8 @@ pub(super) struct RouteFlags {
     #[arg(long, conflicts_with = "certificate")]
     no_certificate: bool,
 
-    /// Time that the app has to begin a response; 0 for the router's default [default: 60s; no limit for gRPC]
+    /// Time that the app has to begin a response; 0 for the router's default [default: 60s; no
+    /// limit for gRPC]
     #[arg(long, value_name = "TIME", value_parser = parse_seconds)]
     route_timeout: Option<Duration>,
 }
@@ -68,7 +70,8 @@ impl RouteFlags {
     }
 }
 
-/// Keeps the certificate of a host and the timeout of a route, because settings without a flag stay as they are.
+/// Keeps the certificate of a host and the timeout of a route, because settings without a flag stay
+/// as they are.
 fn with_settings_of(stored: &[Route], route: &Route) -> Route {
     let mut route = route.clone();
     route.timeout = stored.iter().find(|old| old.key() == route.key()).and_then(|old| old.timeout);
@@ -79,7 +82,8 @@ fn with_settings_of(stored: &[Route], route: &Route) -> Route {
     route
 }
 
-/// Returns the routes that a setting fits. If it fits no route, returns all routes, so that the scheduler refuses it.
+/// Returns the routes that a setting fits. If it fits no route, returns all routes, so that the
+/// scheduler refuses it.
 fn fitting(
     routes: &mut [Route],
     fits: fn(RouteProtocol) -> bool,

@@ -24,8 +24,9 @@ pub(crate) struct ServiceFlags {
     #[arg(long, value_name = "N", value_parser = parse_instances)]
     instances: Option<Instances>,
 
-    /// Port to open to routers and to clients outside the cluster; may be repeated. Without HOSTPORT, each instance gets
-    /// any free port of its agent. With IP, the port is open on only that address, as in 127.0.0.1:8000:80 or 127.0.0.1::80.
+    /// Port to open to routers and to clients outside the cluster; may be repeated. Without
+    /// HOSTPORT, each instance gets any free port of its agent. With IP, the port is open on only
+    /// that address, as in 127.0.0.1:8000:80 or 127.0.0.1::80.
     #[arg(short, long, value_name = "[[IP:]HOSTPORT:]PORT[/udp]", value_parser = parse_published_port)]
     publish: Vec<Port>,
 
@@ -33,7 +34,8 @@ pub(crate) struct ServiceFlags {
     #[arg(long, value_name = "N", conflicts_with = "publish")]
     ports: Option<u8>,
 
-    /// Give each instance a volume that survives restarts and binds it to its agent, such as /data:10G; may be repeated.
+    /// Give each instance a volume that survives restarts and binds it to its agent, such as
+    /// /data:10G; may be repeated.
     #[arg(long, value_name = "TARGET:SIZE", value_parser = parse_persistent_volume)]
     persistent_volume: Vec<(String, u64)>,
 
@@ -41,8 +43,8 @@ pub(crate) struct ServiceFlags {
     #[arg(long, value_name = "N")]
     max_restarts: Option<u32>,
 
-    /// Start a spare for an instance whose machine stops answering; both may then run [default: true for stateless apps
-    /// with several instances]
+    /// Start a spare for an instance whose machine stops answering; both may then run [default:
+    /// true for stateless apps with several instances]
     #[arg(long, value_name = "BOOL")]
     spare: Option<bool>,
 
@@ -50,8 +52,8 @@ pub(crate) struct ServiceFlags {
     #[arg(long, value_name = "LINE")]
     pre_stop: Option<String>,
 
-    /// Time in which a stopping instance gets no new requests but keeps running [default: 2s with --route or on the
-    /// cluster network]
+    /// Time in which a stopping instance gets no new requests but keeps running [default: 2s with
+    /// --route or on the cluster network]
     #[arg(long, value_name = "TIME", value_parser = parse_seconds)]
     pre_stop_wait: Option<Duration>,
 
@@ -79,7 +81,8 @@ struct UpdateFlags {
     #[arg(long, value_name = "N")]
     canary: Option<u32>,
 
-    /// Apply changes of only --cpus and --mem to the running instances, without a restart [default: false]
+    /// Apply changes of only --cpus and --mem to the running instances, without a restart [default:
+    /// false]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     resize_in_place: Option<bool>,
 
@@ -87,7 +90,8 @@ struct UpdateFlags {
     #[arg(long, value_name = "MODE", value_parser = ["manual", "auto"])]
     promote: Option<String>,
 
-    /// Time for which a new instance must stay ready before it replaces an old instance [default: 10s]
+    /// Time for which a new instance must stay ready before it replaces an old instance [default:
+    /// 10s]
     #[arg(long, value_name = "TIME", value_parser = parse_seconds)]
     min_healthy_time: Option<Duration>,
 
@@ -201,8 +205,8 @@ fn first_port(draft: &Draft) -> &Value {
     draft.get("container/portMappings").get(0).unwrap_or(&draft.get("portDefinitions")[0])
 }
 
-/// Returns the check that the flags describe. Without flags, `by_default` gives a TCP check, which keeps requests away
-/// from an instance that does not listen yet.
+/// Returns the check that the flags describe. Without flags, `by_default` gives a TCP check, which
+/// keeps requests away from an instance that does not listen yet.
 fn health_check(flags: &HealthArguments, by_default: bool) -> Option<HealthCheck> {
     let (protocol, port, path) =
         match (&flags.health_cmd, flags.health_http.clone(), flags.health_https.clone()) {
@@ -239,7 +243,8 @@ pub(crate) fn persistent_volume_name(target: &str) -> String {
     target.trim_matches('/').replace('/', "-")
 }
 
-/// Returns Marathon's notation: the volume lies in the sandbox, and a second entry mounts it at the target.
+/// Returns Marathon's notation: the volume lies in the sandbox, and a second entry mounts it at the
+/// target.
 fn persistent_volume(target: &str, size: u64) -> Vec<Value> {
     let name = persistent_volume_name(target);
     let mut entries = vec![json!({ "containerPath": name, "persistent": { "size": size } })];

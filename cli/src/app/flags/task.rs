@@ -16,7 +16,8 @@ use crate::task::run::{DEFAULT_CPUS, parse_memory, parse_variable};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct TaskFlags {
-    /// CPU request and limit per instance. By default an instance requests 0.1 CPUs and may use more while they are idle.
+    /// CPU request and limit per instance. By default an instance requests 0.1 CPUs and may use
+    /// more while they are idle.
     #[arg(long, value_name = "N", value_parser = positive_amount)]
     cpus: Option<f64>,
 
@@ -32,7 +33,8 @@ pub(crate) struct TaskFlags {
     #[arg(long, value_name = "N")]
     gpus: Option<u32>,
 
-    /// User to run the tasks as [default: the context's user, or the current user; with --image, the image's user]
+    /// User to run the tasks as [default: the context's user, or the current user; with --image,
+    /// the image's user]
     #[arg(long)]
     user: Option<String>,
 
@@ -48,8 +50,8 @@ pub(crate) struct TaskFlags {
     #[arg(long, value_name = "NAME=SECRET", value_parser = parse_secret_variable)]
     secret: Vec<(String, String)>,
 
-    /// Mount a secret as a read-only file; may be repeated. A relative PATH is in the sandbox; an absolute PATH needs
-    /// --image. The default mode is 0444 in an image, and 0400 otherwise.
+    /// Mount a secret as a read-only file; may be repeated. A relative PATH is in the sandbox; an
+    /// absolute PATH needs --image. The default mode is 0444 in an image, and 0400 otherwise.
     #[arg(long, value_name = "SECRET:PATH[:mode=OCTAL]")]
     secret_file: Vec<SecretFile>,
 
@@ -60,7 +62,8 @@ pub(crate) struct TaskFlags {
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse_variable)]
     label: Vec<(String, String)>,
 
-    /// File to fetch into the sandbox: a path on the agent or an HTTP(S) URL. Archives are unpacked. May be repeated.
+    /// File to fetch into the sandbox: a path on the agent or an HTTP(S) URL. Archives are
+    /// unpacked. May be repeated.
     #[arg(long, value_name = "URI")]
     uri: Vec<String>,
 
@@ -72,7 +75,8 @@ pub(crate) struct TaskFlags {
     #[arg(long, value_name = "TIME", value_parser = positive_duration)]
     grace: Option<Duration>,
 
-    /// Remove a field of the definition, such as env.DEBUG, constraints or mezzo.routes; may be repeated.
+    /// Remove a field of the definition, such as env.DEBUG, constraints or mezzo.routes; may be
+    /// repeated.
     #[arg(long, value_name = "FIELD")]
     unset: Vec<String>,
 
@@ -85,7 +89,8 @@ pub(crate) struct TaskFlags {
 }
 
 impl TaskFlags {
-    /// Begins a new definition. Marathon's defaults of a whole CPU and a port do not suit a quick command.
+    /// Begins a new definition. Marathon's defaults of a whole CPU and a port do not suit a quick
+    /// command.
     pub(in crate::app) fn defaults(&self, id: &PathId, global: &Global) -> Result<Draft, Failure> {
         let has_image = self.container.image.is_some();
         if !has_image && self.command.is_empty() {

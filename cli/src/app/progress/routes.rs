@@ -15,7 +15,8 @@ use crate::output::failure::{Failure, note, warn};
 /// Maximum time to wait for the first certificates of a deployment.
 const CERTIFICATE_WAIT: Duration = Duration::from_secs(60);
 
-/// Prints the addresses of the deployed apps `ids`, after their open orders of certificates have ended.
+/// Prints the addresses of the deployed apps `ids`, after their open orders of certificates have
+/// ended.
 pub(super) async fn finish(
     client: &Client,
     ids: &[PathId],
@@ -47,7 +48,8 @@ async fn wait_for_certificates(client: &Client, ids: &[PathId]) -> Result<(), Fa
     .await
 }
 
-/// Prints the addresses of the running apps. A missing certificate is only a warning, because ACME may issue it later.
+/// Prints the addresses of the running apps. A missing certificate is only a warning, because ACME
+/// may issue it later.
 fn report_routes(statuses: &[AppStatus]) -> Result<(), Failure> {
     let mut unserved = Vec::new();
     for status in statuses.iter().filter(|status| status.target > 0) {

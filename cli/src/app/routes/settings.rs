@@ -15,7 +15,8 @@ use crate::output::failure::{Failure, note, warn};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct RouterSettingsArguments {
-    /// Ports that TCP routes may open on the routers, such as 5432,10000-10099, or none. Replaces the previous list.
+    /// Ports that TCP routes may open on the routers, such as 5432,10000-10099, or none. Replaces
+    /// the previous list.
     #[arg(long, value_name = "RANGES")]
     tcp_ports: Option<PortRanges>,
 

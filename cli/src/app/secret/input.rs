@@ -1,4 +1,5 @@
-//! Reads the value of a secret. An argument would stay in the shell's history, and appear in the list of processes.
+//! Reads the value of a secret. An argument would stay in the shell's history, and appear in the
+//! list of processes.
 
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
@@ -63,8 +64,9 @@ async fn read_value(prompt: &str, keeps_line_break: bool) -> Result<Vec<u8>, Inp
     }
 }
 
-/// Returns the input without its line break, if the input is one line of text. `echo` and editors append that line break
-/// to a password, but OpenSSH refuses a key without it, and a binary key may end with the same byte.
+/// Returns the input without its line break, if the input is one line of text. `echo` and editors
+/// append that line break to a password, but OpenSSH refuses a key without it, and a binary key may
+/// end with the same byte.
 fn single_line(input: &[u8]) -> Option<&str> {
     let text = str::from_utf8(input).ok()?;
     let line = text.strip_suffix("\r\n").or(text.strip_suffix('\n')).unwrap_or(text);
@@ -84,7 +86,8 @@ async fn read_typed_line(mut keys: impl AsyncRead + Unpin) -> Result<Vec<u8>, In
             byte => line.push(byte),
         }
     }
-    // Consume the other lines of a pasted key, which the shell would otherwise run and store in its history.
+    // Consume the other lines of a pasted key, which the shell would otherwise run and store in its
+    // history.
     let mut has_more = false;
     while let Ok(Ok(byte)) = timeout(PASTE_GAP, keys.read_u8()).await {
         has_more |= byte.is_ascii_graphic();

@@ -134,7 +134,8 @@ impl<'a> RoleSecrets<'a> {
             }
             return Err(failure);
         }
-        // An interrupted command can be repeated, and must not report success while its deployment still runs.
+        // An interrupted command can be repeated, and must not report success while its deployment
+        // still runs.
         let unfinished = outdated(&uses, SecretUseKind::Earlier, latest);
         deploy::wait_for_apps(&client, unfinished.iter().flat_map(|entry| &entry.app), flags).await
     }
@@ -214,7 +215,8 @@ impl<'a> RoleSecrets<'a> {
         }
     }
 
-    /// Names the apps and jobs that keep a version after its deployment failed. Only the failed app is rolled back.
+    /// Names the apps and jobs that keep a version after its deployment failed. Only the failed app
+    /// is rolled back.
     async fn warn_about_remaining_apps(&self, name: &str, version: u64) {
         // The failure of the deployment matters more than a failure of this request.
         let mut uses = self.uses(name).await.unwrap_or_default();

@@ -1,4 +1,5 @@
-//! Names the apps that a change of a service affects. The change has succeeded, so failed lookups are ignored.
+//! Names the apps that a change of a service affects. The change has succeeded, so failed lookups
+//! are ignored.
 
 use mezzo_apps_model::api::{SecretUse, SecretUseKind};
 use mezzo_apps_model::{referenced_service, role_flag};

@@ -17,7 +17,8 @@ use crate::output::failure::Failure;
 /// Maximum number of apps that a message names.
 const NAMED_APPS_MAX: usize = 10;
 
-/// Returns `None` if the cluster has no app scheduler. A scheduler that is only disconnected still has apps.
+/// Returns `None` if the cluster has no app scheduler. A scheduler that is only disconnected still
+/// has apps.
 pub(super) async fn find_scheduler(
     global: &Global,
     master: &Master,
@@ -53,7 +54,8 @@ pub(super) async fn of_secret(
     Ok(uses)
 }
 
-/// Asks the scheduler to check the latest version of a secret, and to give that version to the routes that use the secret.
+/// Asks the scheduler to check the latest version of a secret, and to give that version to the
+/// routes that use the secret.
 pub(super) async fn reload_certificate(
     client: &Client,
     role: &str,

@@ -28,7 +28,8 @@ pub(crate) enum ContextCommand {
         #[arg(long, conflicts_with = "name")]
         none: bool,
     },
-    /// Create or change a context from the connection flags. Settings without a flag stay as they are.
+    /// Create or change a context from the connection flags. Settings without a flag stay as they
+    /// are.
     Set {
         /// Name of the context.
         name: ContextName,

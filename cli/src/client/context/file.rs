@@ -57,8 +57,8 @@ impl ContextsFile {
         Ok(ContextsFile { path })
     }
 
-    /// Returns the directory for the key and the certificates that `mezzo login` obtains for a context.
-    /// `mezzo context rm` deletes the directory.
+    /// Returns the directory for the key and the certificates that `mezzo login` obtains for a
+    /// context. `mezzo context rm` deletes the directory.
     pub(crate) fn identity_directory(&self, name: &ContextName) -> PathBuf {
         self.path.with_extension("identities").join(name.to_string())
     }
@@ -74,7 +74,8 @@ impl ContextsFile {
             Ok(text) => serde_norway::from_slice(&text).map_err(|error| {
                 Failure::from_error(message, &error).hint("correct or remove the file")
             }),
-            // The directory may be inaccessible because `HOME` belongs to another user, as after `su -m`.
+            // The directory may be inaccessible because `HOME` belongs to another user, as after
+            // `su -m`.
             Err(_) if !self.path.exists() => Ok(Contexts::default()),
             Err(error) => Err(Failure::from_error(message, &error)),
         }

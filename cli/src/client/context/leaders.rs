@@ -1,4 +1,5 @@
-//! The file beside the contexts in which the command line remembers the latest leaders of all clusters.
+//! The file beside the contexts in which the command line remembers the latest leaders of all
+//! clusters.
 
 use std::fs;
 use std::io::{self, Write};

@@ -1,8 +1,9 @@
 //! Combines flags, environment variables and a context.
 //!
-//! Flags rank above variables, and variables above the current context. A context that `--context` or `MEZZO_CONTEXT`
-//! selects ranks just below the other flags or variables. If a higher rank names the masters, the context is not used at
-//! all, so that its secrets never reach another cluster by accident.
+//! Flags rank above variables, and variables above the current context. A context that `--context`
+//! or `MEZZO_CONTEXT` selects ranks just below the other flags or variables. If a higher rank names
+//! the masters, the context is not used at all, so that its secrets never reach another cluster by
+//! accident.
 
 use clap::ArgMatches;
 use clap::parser::ValueSource;
@@ -12,7 +13,8 @@ use super::{Context, ContextName};
 use crate::arguments::Global;
 use crate::output::failure::Failure;
 
-/// Completes `global` from the selected context, and sets `global.context` to the context that is used.
+/// Completes `global` from the selected context, and sets `global.context` to the context that is
+/// used.
 pub(crate) fn select(global: &mut Global, matches: &ArgMatches) -> Result<(), Failure> {
     let rank = |id| matches.value_source(id).unwrap_or(ValueSource::DefaultValue);
     let named = global.context.take();

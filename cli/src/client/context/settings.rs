@@ -70,8 +70,8 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    /// Takes the missing settings from `base`. A credential, token or certificate replaces all three in `base`, so that
-    /// the client does not present two principals.
+    /// Takes the missing settings from `base`. A credential, token or certificate replaces all
+    /// three in `base`, so that the client does not present two principals.
     pub(super) fn or(self, mut base: Context) -> Context {
         if self.credential.is_some() || self.token.is_some() || self.tls_cert.is_some() {
             (base.credential, base.token, base.tls_cert, base.tls_key) = (None, None, None, None);

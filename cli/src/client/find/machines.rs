@@ -1,4 +1,5 @@
-//! Translates the host name of a machine into the host under which the cluster knows it, which is usually an address.
+//! Translates the host name of a machine into the host under which the cluster knows it, which is
+//! usually an address.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +23,8 @@ pub(crate) fn known_agents(all: &GetAgents) -> impl Iterator<Item = &AgentInfo> 
     registered.chain(unreachable).chain(&all.recovered_agents)
 }
 
-/// Returns an agent on the machine with the host name `name`. Fails if several machines report that name.
+/// Returns an agent on the machine with the host name `name`. Fails if several machines report that
+/// name.
 pub(crate) fn agent_on<'a>(
     all: &'a GetAgents,
     name: &str,
@@ -35,8 +37,8 @@ pub(crate) fn agent_on<'a>(
     Ok(agents.first().copied())
 }
 
-/// Returns the host that `name` stands for, among those that `is_known` accepts. Only agents report their machines'
-/// names, so the resolver of this machine is asked too.
+/// Returns the host that `name` stands for, among those that `is_known` accepts. Only agents report
+/// their machines' names, so the resolver of this machine is asked too.
 pub(crate) async fn host(
     master: &Master,
     name: &str,

@@ -1,7 +1,8 @@
 //! Refuses a word that matches the tasks of several owners.
 //!
-//! Tenants choose both the ids and the names of their tasks. If one kind of match took precedence, a tenant could start a
-//! decoy that receives the commands and files meant for another tenant's task.
+//! Tenants choose both the ids and the names of their tasks. If one kind of match took precedence,
+//! a tenant could start a decoy that receives the commands and files meant for another tenant's
+//! task.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,10 +18,12 @@ pub(super) fn matches(task: &Task, word: &str) -> bool {
     task.name == word || has_id_prefix(&task.task_id.value, word)
 }
 
-/// Fails if `words` match tasks of several roles, or active tasks of several frameworks. `framework` is a full id.
+/// Fails if `words` match tasks of several roles, or active tasks of several frameworks.
+/// `framework` is a full id.
 ///
-/// Within one role, the ended tasks of other frameworks do not count, because each `mezzo run` is a framework. Neither
-/// does an id that merely begins with the same letters, as `boxed` does with `box`.
+/// Within one role, the ended tasks of other frameworks do not count, because each `mezzo run` is a
+/// framework. Neither does an id that merely begins with the same letters, as `boxed` does with
+/// `box`.
 pub(crate) fn check_one_owner(
     tasks: &GetTasks,
     words: &[&str],
@@ -47,7 +50,8 @@ pub(crate) fn check_one_owner(
     Ok(())
 }
 
-/// Returns a task outside `own` that `word` names too, unless that task has ended and had the same role.
+/// Returns a task outside `own` that `word` names too, unless that task has ended and had the same
+/// role.
 pub(crate) fn rival<'t>(tasks: &'t GetTasks, word: &str, own: &[&Task]) -> Option<&'t Task> {
     let role = own.first().map(|task| role_of(task));
     let own =
@@ -77,7 +81,8 @@ fn role_of(task: &Task) -> Option<&str> {
     task.resources.iter().find_map(|resource| resource.allocation_info.as_ref()?.role.as_deref())
 }
 
-/// Names one task of each owner, preferably an active task, so that many decoys cannot hide the other owner.
+/// Names one task of each owner, preferably an active task, so that many decoys cannot hide the
+/// other owner.
 fn several_owners(words: &[&str], kind: &str, matching: &[&Task]) -> Failure {
     let mut examples = BTreeMap::new();
     for task in matching {

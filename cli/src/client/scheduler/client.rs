@@ -23,9 +23,11 @@ use super::location::Location;
 use crate::arguments::Global;
 use crate::output::failure::Failure;
 
-/// Time to wait for the head of a response, for its body, and for the next event or heartbeat of a stream.
+/// Time to wait for the head of a response, for its body, and for the next event or heartbeat of a
+/// stream.
 const TIMEOUT: Duration = Duration::from_secs(75);
-/// Time to wait for a connection to the scheduler or its successor. It covers an election and the expiry of a lease.
+/// Time to wait for a connection to the scheduler or its successor. It covers an election and the
+/// expiry of a lease.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Silence after which the client checks that the scheduler's machine is still running.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -150,7 +152,8 @@ impl Client {
         Err(RequestError::Refused(status, serde_json::from_str(&text).unwrap_or_else(plain)))
     }
 
-    /// Connects to the scheduler. If its machine does not answer, connects to the next leader that the masters announce.
+    /// Connects to the scheduler. If its machine does not answer, connects to the next leader that
+    /// the masters announce.
     async fn connect(&self) -> Result<(Location, TcpStream), Cause> {
         let mut failure = Cause::from(ExchangeError::NoAnswer(CONNECT_TIMEOUT));
         let connecting = async {
@@ -178,12 +181,14 @@ impl Client {
     async fn wait_for_move(&self, address: &str) {
         while self.location.borrow().address == address {
             sleep(DIAL_DELAY).await;
-            // Boxed, so that the futures of all requests do not have the size of a call to the masters.
+            // Boxed, so that the futures of all requests do not have the size of a call to the
+            // masters.
             Box::pin(self.relocate()).await;
         }
     }
 
-    /// Waits until the scheduler at `address` has a successor. A machine without power closes no connection.
+    /// Waits until the scheduler at `address` has a successor. A machine without power closes no
+    /// connection.
     async fn replaced(&self, address: &str) {
         if self.url.is_some() {
             return pending().await;
@@ -240,7 +245,8 @@ pub(crate) struct Events<'a> {
 }
 
 impl Events<'_> {
-    /// Waits for more of the stream, and returns the data of the events in that part. A heartbeat has no data.
+    /// Waits for more of the stream, and returns the data of the events in that part. A heartbeat
+    /// has no data.
     pub(crate) async fn next(&mut self) -> Result<Vec<String>, RequestError> {
         let Events { client, address, body, rest } = self;
         let receive = async {
@@ -267,7 +273,8 @@ impl RequestError {
     }
 }
 
-/// Returns whether an answer was valid JSON, but had other fields or values than this release knows.
+/// Returns whether an answer was valid JSON, but had other fields or values than this release
+/// knows.
 fn is_unknown_schema(cause: &Cause) -> bool {
     cause.downcast_ref().is_some_and(serde_json::Error::is_data)
 }

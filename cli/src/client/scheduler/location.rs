@@ -1,7 +1,8 @@
 //! Finds a scheduler.
 //!
-//! Any framework can call itself `marathon` and announce a `webui_url`. A server at that URL therefore gets the user's
-//! credential only if its certificate has the scheduler's name, or if a trusted user runs it on this machine.
+//! Any framework can call itself `marathon` and announce a `webui_url`. A server at that URL
+//! therefore gets the user's credential only if its certificate has the scheduler's name, or if a
+//! trusted user runs it on this machine.
 
 use std::net::IpAddr;
 

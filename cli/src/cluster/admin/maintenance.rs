@@ -24,7 +24,8 @@ pub(crate) enum MaintenanceCommand {
     Schedule(ScheduleArguments),
     /// Show the machines that are draining or down, and which frameworks agreed to leave them.
     Status,
-    /// Take scheduled machines down. Their agents kill their tasks, are removed, and cannot register until `stop`.
+    /// Take scheduled machines down. Their agents kill their tasks, are removed, and cannot
+    /// register until `stop`.
     Start {
         #[arg(value_name = "MACHINE", required = true, value_parser = parse_machine)]
         machines: Vec<v1::MachineId>,
@@ -38,7 +39,8 @@ pub(crate) enum MaintenanceCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct ScheduleArguments {
-    /// Machines to schedule: HOST, HOST/IP or IP, as reported by their agents. Omit to show the schedule.
+    /// Machines to schedule: HOST, HOST/IP or IP, as reported by their agents. Omit to show the
+    /// schedule.
     #[arg(value_name = "MACHINE", value_parser = parse_machine)]
     machines: Vec<v1::MachineId>,
 
@@ -86,8 +88,8 @@ async fn current_schedule(global: &Global) -> Result<Schedule, Failure> {
     Ok(response.get_maintenance_schedule.unwrap_or_default().schedule)
 }
 
-/// Adds the address to each machine that is given only by its own host name. The schedule comes first, because a
-/// machine that is down has no agent.
+/// Adds the address to each machine that is given only by its own host name. The schedule comes
+/// first, because a machine that is down has no agent.
 async fn resolve(
     global: &Global,
     schedule: &Schedule,
@@ -136,8 +138,8 @@ async fn schedule(global: &Global, arguments: ScheduleArguments) -> Result<(), F
     Ok(())
 }
 
-/// Returns `schedule` with `machines` moved to the new maintenance window `window`, or removed if `window` is `None`.
-/// Windows that are left without machines are dropped.
+/// Returns `schedule` with `machines` moved to the new maintenance window `window`, or removed if
+/// `window` is `None`. Windows that are left without machines are dropped.
 fn reschedule(
     mut schedule: Schedule,
     machines: Vec<v1::MachineId>,

@@ -1,4 +1,5 @@
-//! The instances of apps and the nodes of services that a drain stops without starting them on another agent.
+//! The instances of apps and the nodes of services that a drain stops without starting them on
+//! another agent.
 
 use mezzo_access::SchedulerKind;
 use mezzo_apps_model::api::{PREFIX, PinnedInstance};

@@ -43,7 +43,8 @@ pub(crate) struct SetArguments {
     #[arg(long)]
     preemptible: bool,
 
-    /// Set the quota even if the role already exceeds the limit or the guarantees exceed the cluster.
+    /// Set the quota even if the role already exceeds the limit or the guarantees exceed the
+    /// cluster.
     #[arg(long)]
     force: bool,
 }

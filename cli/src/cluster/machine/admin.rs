@@ -44,7 +44,8 @@ pub(super) fn remove_context(config: &ConfigDir) -> Result<(), Failure> {
 /// Gets the certificate of a daemon that was added to a master's machine.
 pub(super) async fn enroll(config: &ConfigDir, node: &Node, added: Holder) -> Result<(), Failure> {
     let (token, _) = client(config).await?.create_token(Purpose::Master, OWN_TOKEN_TTL).await?;
-    // The masters recognise the machine by root's key. The other directories belong to running daemons.
+    // The masters recognise the machine by root's key. The other directories belong to running
+    // daemons.
     let identities = [Holder::Admin, added].map(|holder| (holder, config.identity(holder)));
     node.join(&token, &[], &identities).await?;
     Ok(())
@@ -72,7 +73,8 @@ pub(super) async fn print_first_tokens(config: &ConfigDir, ttl: Duration) -> Res
 
 async fn client(config: &ConfigDir) -> Result<Client, Failure> {
     let flags = config.identity(Holder::Admin).identity_flags();
-    // The master has just started, so an election may be in progress. The old certificate is usually still valid.
+    // The master has just started, so an election may be in progress. The old certificate is
+    // usually still valid.
     if let Err(error) = mezzo_enrollment::renew_if_due(&flags).await
         && !error.is_temporary()
     {

@@ -47,7 +47,8 @@ pub(super) struct Record {
 }
 
 impl Record {
-    /// Returns the error for a command that contradicts this record. `cluster` is a phrase such as "another cluster".
+    /// Returns the error for a command that contradicts this record. `cluster` is a phrase such as
+    /// "another cluster".
     pub(super) fn conflict(&self, cluster: &str) -> Failure {
         let mut hint =
             "to set it up again, run `mezzo cluster reset`, which first lists what is lost"
@@ -267,7 +268,8 @@ impl ConfigDir {
     }
 }
 
-/// Gives a directory and its files to `user`. Follows no links, because that user may have created them.
+/// Gives a directory and its files to `user`. Follows no links, because that user may have created
+/// them.
 pub(super) fn change_owner(directory: &Path, user: &str) -> io::Result<()> {
     let unknown = || io::Error::other(format!("the user '{user}' does not exist"));
     let User { uid, gid, .. } = User::from_name(user)?.ok_or_else(unknown)?;

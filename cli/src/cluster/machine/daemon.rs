@@ -23,7 +23,8 @@ pub(crate) enum Daemon {
 }
 
 impl Daemon {
-    /// The order of the start. The router comes first, because it serves its stored routes while no master leads.
+    /// The order of the start. The router comes first, because it serves its stored routes while no
+    /// master leads.
     pub(crate) const ALL: [Self; 5] =
         [Self::Router, Self::Master, Self::Apps, Self::Services, Self::Agent];
 
@@ -69,7 +70,8 @@ impl Daemon {
                 own.extend((!peers.is_empty()).then(|| ("join", peers.join(","))));
             }
             Self::Apps => {
-                // The apps in the group /ROLE then run in the role of the developers who manage that group.
+                // The apps in the group /ROLE then run in the role of the developers who manage
+                // that group.
                 own.push(("new_group_enforce_role", "top".to_owned()));
                 own.push(("no_router", true.to_string()));
             }

@@ -1,4 +1,5 @@
-//! The operator's own settings of the daemons: files under systemd, and inherited variables in the foreground.
+//! The operator's own settings of the daemons: files under systemd, and inherited variables in the
+//! foreground.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -15,8 +16,8 @@ use crate::output::failure::Failure;
 pub(super) const CLIENT_VARIABLES: [&str; 3] =
     ["MEZZO_CREDENTIAL", "MEZZO_JOIN_TOKEN", "MEZZO_TOKEN"];
 
-/// The settings that daemons inherit from `--foreground`. They are stored, so that a reset from another shell deletes the
-/// right directories.
+/// The settings that daemons inherit from `--foreground`. They are stored, so that a reset from
+/// another shell deletes the right directories.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Inherited {
     /// The base of relative paths.

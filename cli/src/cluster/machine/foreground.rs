@@ -111,8 +111,8 @@ struct Process {
 }
 
 impl Process {
-    /// Restarts the daemon after failures, and the router also after SIGTERM, unless the daemon has never been ready.
-    /// Returns the last exit status.
+    /// Restarts the daemon after failures, and the router also after SIGTERM, unless the daemon has
+    /// never been ready. Returns the last exit status.
     async fn keep_running(&mut self) -> io::Result<ExitStatus> {
         let is_router = self.router.is_some();
         let delay = if is_router { ROUTER_RESTART_DELAY } else { RESTART_DELAY };

@@ -19,8 +19,9 @@ const WHOLE_FILE: libc::flock = libc::flock {
     l_pid: 0,
 };
 
-/// Each command holds a BSD lock on the file. A *supervisor*, which runs the daemons with `--foreground`, also holds a POSIX
-/// lock. The kernel reports the pid of that lock's holder, which unlike a pid file is never stale.
+/// Each command holds a BSD lock on the file. A *supervisor*, which runs the daemons with
+/// `--foreground`, also holds a POSIX lock. The kernel reports the pid of that lock's holder, which
+/// unlike a pid file is never stale.
 pub(super) struct Lock(File);
 
 impl Lock {

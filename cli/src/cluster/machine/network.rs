@@ -17,8 +17,8 @@ const JOIN_ROUTES_MAX: usize = 256;
 
 #[derive(Debug, Default, PartialEq, clap::Args)]
 pub(super) struct NetworkFlags {
-    /// Addresses for the network that connects the tasks of all machines. No host that the machines need may be in
-    /// this range [default: 10.192.0.0/12]
+    /// Addresses for the network that connects the tasks of all machines. No host that the machines
+    /// need may be in this range [default: 10.192.0.0/12]
     #[arg(long, value_name = "CIDR")]
     network: Option<ClusterRange>,
 
@@ -48,7 +48,8 @@ impl NetworkFlags {
         Ok(self.settings())
     }
 
-    /// Refuses flags that a repeated `init` would have to ignore. `stored` are the master's settings.
+    /// Refuses flags that a repeated `init` would have to ignore. `stored` are the master's
+    /// settings.
     pub(super) fn check_unchanged(&self, stored: &Settings) -> Result<(), Failure> {
         let wanted = if self.no_network { Settings::new() } else { self.settings() };
         let is_same = |variable: &&str| wanted.get(*variable) == stored.get(*variable);
@@ -74,8 +75,8 @@ impl NetworkFlags {
 
 #[derive(Debug, clap::Args)]
 pub(super) struct RouteFlags {
-    /// Accept a route that overlaps the cluster network, such as 10.0.0.0/8. Agents then no longer reach the hosts in
-    /// the network's range.
+    /// Accept a route that overlaps the cluster network, such as 10.0.0.0/8. Agents then no longer
+    /// reach the hosts in the network's range.
     #[arg(long)]
     ignore_routes: bool,
 }

@@ -17,11 +17,13 @@ const REMOTE_ADDRESSES: [&str; 2] = ["203.0.113.1:9", "[2001:db8::1]:9"];
 
 #[derive(Debug, clap::Args)]
 pub(super) struct NodeFlags {
-    /// IP address to listen on [default: the address of the route to the masters, or of the default route]
+    /// IP address to listen on [default: the address of the route to the masters, or of the default
+    /// route]
     #[arg(long)]
     ip: Option<IpAddr>,
 
-    /// Name or public address at which all machines and users reach this machine [default: the IP address]
+    /// Name or public address at which all machines and users reach this machine [default: the IP
+    /// address]
     #[arg(long, value_name = "HOST", value_parser = Machine::canonical_host)]
     hostname: Option<String>,
 
@@ -115,7 +117,8 @@ fn detect_ip(masters: &[String]) -> Option<IpAddr> {
     addresses.find_map(|address| source_address(address).ok())
 }
 
-/// Asks the kernel for the source address of its route to `destination`. Connecting a UDP socket sends no packet.
+/// Asks the kernel for the source address of its route to `destination`. Connecting a UDP socket
+/// sends no packet.
 fn source_address(destination: SocketAddr) -> io::Result<IpAddr> {
     let socket = match destination {
         SocketAddr::V4(_) => UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?,
@@ -141,7 +144,8 @@ impl Node {
         matches!(self.router, RouterMode::Separate(_))
     }
 
-    /// Returns the daemons in the order of their start. Each master's machine runs a copy of both schedulers.
+    /// Returns the daemons in the order of their start. Each master's machine runs a copy of both
+    /// schedulers.
     pub(super) fn daemons(&self) -> impl Iterator<Item = Daemon> {
         Daemon::ALL.into_iter().filter(|daemon| match daemon {
             Daemon::Agent => self.is_agent,

@@ -2,7 +2,8 @@
 //!
 //! 1. The master leaves the Raft group while it can still vote.
 //! 2. The daemons stop, and then the tasks.
-//! 3. The leader marks the agent gone, which tells frameworks that the tasks have ended, and revokes the keys.
+//! 3. The leader marks the agent gone, which tells frameworks that the tasks have ended, and
+//!    revokes the keys.
 //! 4. The data is deleted, and finally the keys and settings, which the earlier steps need.
 
 use std::path::PathBuf;
@@ -27,7 +28,8 @@ const CERTIFICATE_RISK: &str =
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ResetArguments {
-    /// Perform the reset. Without this flag the command only lists what would be lost, and exits with 1.
+    /// Perform the reset. Without this flag the command only lists what would be lost, and exits
+    /// with 1.
     #[arg(long, short)]
     yes: bool,
 
@@ -176,7 +178,8 @@ impl Reset {
         };
         if let Err(error) = mezzo_enrollment::leave(&self.config.identity(holder), step).await {
             let failure = Failure::from_error("cannot leave the cluster", &error);
-            // The masters have just passed the check, so another attempt is safer than erasing a voter.
+            // The masters have just passed the check, so another attempt is safer than erasing a
+            // voter.
             if step == LeaveStep::RemoveMaster {
                 return Err(failure.hint("repeat this command"));
             }

@@ -1,5 +1,5 @@
-//! The steps of `mezzo cluster reset` that need a daemon's flags. They run in a child process, because only a new process can
-//! parse the flags with the daemon's environment.
+//! The steps of `mezzo cluster reset` that need a daemon's flags. They run in a child process,
+//! because only a new process can parse the flags with the daemon's environment.
 
 use std::path::Path;
 use std::time::Duration;
@@ -20,8 +20,8 @@ pub(super) struct ResetFlags {
     #[arg(long)]
     pub(super) delete_volumes: bool,
 
-    /// Continue if this is the last master, the quorum would be lost, the masters are unreachable, or the agent cannot start.
-    /// On a master, this can stop or destroy the cluster.
+    /// Continue if this is the last master, the quorum would be lost, the masters are unreachable,
+    /// or the agent cannot start. On a master, this can stop or destroy the cluster.
     #[arg(long)]
     pub(super) force: bool,
 

@@ -68,7 +68,8 @@ impl Ports {
 
 #[derive(Debug, Default, PartialEq, clap::Args)]
 pub(super) struct PortFlags {
-    /// IP address of the router; 0.0.0.0 stands for all addresses [default: the address of the other daemons]
+    /// IP address of the router; 0.0.0.0 stands for all addresses [default: the address of the
+    /// other daemons]
     #[arg(long, value_name = "IP")]
     router_ip: Option<IpAddr>,
 

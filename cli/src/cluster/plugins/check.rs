@@ -22,7 +22,8 @@ pub(crate) struct CheckArguments {
     #[arg(long, default_value = "2s", value_name = "TIME", value_parser = positive_duration)]
     call_timeout: Duration,
 
-    /// Also call Synchronize. The plugin then removes the state of all containers, so no agent may be using it.
+    /// Also call Synchronize. The plugin then removes the state of all containers, so no agent may
+    /// be using it.
     #[arg(long)]
     synchronize: bool,
 }

@@ -1,4 +1,5 @@
-//! Summarizes the states of the agents, and the obstacles to a fast recovery from the loss of a machine.
+//! Summarizes the states of the agents, and the obstacles to a fast recovery from the loss of a
+//! machine.
 
 use std::collections::BTreeSet;
 

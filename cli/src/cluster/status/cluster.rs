@@ -97,7 +97,8 @@ pub(super) fn resources(list: &GetAgents, conditions: &Conditions<'_>) -> Findin
     }
 }
 
-/// Counts the frameworks. A disconnected framework is no fault, because `mezzo run --detach` leaves such a framework.
+/// Counts the frameworks. A disconnected framework is no fault, because `mezzo run --detach` leaves
+/// such a framework.
 pub(super) fn frameworks(list: &GetFrameworks) -> Finding {
     let connected = list.frameworks.iter().filter(|framework| framework.connected).count();
     Check("frameworks").ok(format!("{connected} of {} connected", list.frameworks.len()))

@@ -12,7 +12,8 @@ use crate::output::findings::{Check, Finding};
 
 const CHECK: Check = Check("https");
 
-/// Returns `None` without routes that use TLS. The finding for apps reports a scheduler that does not answer.
+/// Returns `None` without routes that use TLS. The finding for apps reports a scheduler that does
+/// not answer.
 pub(super) async fn finding(global: &Global, frameworks: &GetFrameworks) -> Option<Finding> {
     let path = format!("{PREFIX}/certificates");
     let summary = ask(global, frameworks, CHECK, SchedulerKind::APPS, &path, summarize).await;

@@ -9,7 +9,8 @@ use mezzo_types::ProblemKind;
 use crate::client::conditions::Conditions;
 use crate::output::findings::{Check, Finding};
 
-/// Maximum numbers of described problems, and of named hosts per problem. They keep the report on one screen.
+/// Maximum numbers of described problems, and of named hosts per problem. They keep the report on
+/// one screen.
 const PROBLEMS_MAX: usize = 5;
 const HOSTS_MAX: usize = 3;
 

@@ -37,7 +37,8 @@ async fn joined_routers(global: &Global) -> Result<usize, Failure> {
     Ok(members.iter().filter(|member| member.keys.contains_key(&Holder::Router)).count())
 }
 
-/// The scheduler does not know the routers that were stopped, or that never reached it. `joined` includes them.
+/// The scheduler does not know the routers that were stopped, or that never reached it. `joined`
+/// includes them.
 fn summarize(routers: &[RouterStatus], joined: usize) -> Finding {
     let mut routers = Vec::from_iter(routers);
     let separate = routers.iter().filter(|status| status.connected && !status.router.embedded);

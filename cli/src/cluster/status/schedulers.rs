@@ -13,7 +13,8 @@ use crate::arguments::Global;
 use crate::client::scheduler::{Client, RequestError, candidates};
 use crate::output::findings::{Check, Finding, Level, in_time};
 
-/// Maximum number of apps or services whose problems are listed, which keeps the report on one screen.
+/// Maximum number of apps or services whose problems are listed, which keeps the report on one
+/// screen.
 const PROBLEMS_MAX: usize = 5;
 
 /// The answer of a scheduler.

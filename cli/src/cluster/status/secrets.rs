@@ -1,4 +1,5 @@
-//! Reports the key with which the masters encrypt secrets and the passwords of services, and missing secrets.
+//! Reports the key with which the masters encrypt secrets and the passwords of services, and
+//! missing secrets.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +15,8 @@ use crate::client::scheduler::Client;
 use crate::output::failure::Failure;
 use crate::output::findings::{Check, Finding, Level, in_time};
 
-/// Returns the state of the key, and the number of visible secrets whose latest version is unreadable.
+/// Returns the state of the key, and the number of visible secrets whose latest version is
+/// unreadable.
 pub(super) async fn fetch(master: &Master) -> Result<(Status, usize), OperatorError> {
     let status = master.secrets_status().await?;
     if status.key() != KeyState::Ready {
@@ -56,7 +58,8 @@ pub(super) fn finding(
     }
 }
 
-/// Warns of the first app whose version of a secret is gone. Skips the roles that the caller may not look up.
+/// Warns of the first app whose version of a secret is gone. Skips the roles that the caller may
+/// not look up.
 pub(super) async fn missing_version(master: &Master, apps: &[AppStatus]) -> Option<Finding> {
     let mut roles: BTreeMap<&str, BTreeMap<String, _>> = BTreeMap::new();
     for AppStatus { app, .. } in apps {
@@ -83,7 +86,8 @@ pub(super) async fn missing_version(master: &Master, apps: &[AppStatus]) -> Opti
     None
 }
 
-/// Warns of the first service whose version of a secret is gone. Skips the roles that the caller may not look up.
+/// Warns of the first service whose version of a secret is gone. Skips the roles that the caller
+/// may not look up.
 pub(super) async fn missing_version_of_service(
     global: &Global,
     master: &Master,

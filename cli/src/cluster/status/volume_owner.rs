@@ -28,7 +28,8 @@ pub(super) enum Owner {
         /// The parameter that sets the volume's size, if it is known.
         parameter: Option<String>,
     },
-    /// The volume belongs to another framework or to a removed app, or its scheduler has not answered.
+    /// The volume belongs to another framework or to a removed app, or its scheduler has not
+    /// answered.
     Unknown,
 }
 
@@ -50,7 +51,8 @@ impl Owner {
         if app.is_pod() {
             return Some(Owner::Pod { id: app.id.clone(), volume: name.to_owned() });
         }
-        // Users know the path in the container, but the flag accepts that path only if it leads to the same name.
+        // Users know the path in the container, but the flag accepts that path only if it leads to
+        // the same name.
         let mount = app.volumes().iter().find(|mount| {
             mount.host_path.as_deref() == Some(name)
                 && persistent_volume_name(&mount.container_path) == name
@@ -105,8 +107,8 @@ impl Owner {
     }
 }
 
-/// Returns the only parameter that has `disk` in its name and the volume's size as its value. A package computes the
-/// size with a template, so the scheduler cannot name the parameter.
+/// Returns the only parameter that has `disk` in its name and the volume's size as its value. A
+/// package computes the size with a template, so the scheduler cannot name the parameter.
 fn size_parameter(parameters: &Values, size_mb: u64) -> Option<String> {
     let mut candidates = parameters
         .iter()
@@ -129,7 +131,8 @@ mod tests {
 
     use super::*;
 
-    /// Returns the owner of a volume of the role `role`, if that owner is the app `/shop/db` with these `fields`.
+    /// Returns the owner of a volume of the role `role`, if that owner is the app `/shop/db` with
+    /// these `fields`.
     fn owner(id: &str, role: &str, mut fields: Value) -> Option<Owner> {
         fields["id"] = json!("/shop/db");
         fields["role"] = json!("shop");

@@ -1,7 +1,8 @@
 //! Finds the persistent volumes that are almost full.
 //!
-//! Only the agents know the usage, and they report it also without project quotas. The master's list of agents shows
-//! which agents have a volume that the caller may see, so only those agents are called.
+//! Only the agents know the usage, and they report it also without project quotas. The master's
+//! list of agents shows which agents have a volume that the caller may see, so only those agents
+//! are called.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -25,7 +26,8 @@ const CHECK: Check = Check("volumes");
 const WARNING_PERCENT: f64 = 85.0;
 /// Maximum number of volumes that get their own warning, which keeps the report on one screen.
 const WARNINGS_MAX: usize = 3;
-/// Time for all agents together. The report must not wait long for an agent that has just lost power.
+/// Time for all agents together. The report must not wait long for an agent that has just lost
+/// power.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Number of agents that are called concurrently.
 const AGENTS_AT_ONCE: usize = 64;
@@ -87,7 +89,8 @@ impl Volume {
 #[derive(Debug, Default)]
 pub(super) struct Usage {
     volumes: Vec<Volume>,
-    /// Host names of the agents that are disconnected or suspect, have refused the call, or were too slow.
+    /// Host names of the agents that are disconnected or suspect, have refused the call, or were
+    /// too slow.
     silent_hosts: Vec<String>,
 }
 
@@ -120,7 +123,8 @@ impl Usage {
         Usage { volumes, silent_hosts: silent_hosts.collect() }
     }
 
-    /// Returns the warnings, the fullest volume first. Calls `find_owner` only for the volumes that the report names.
+    /// Returns the warnings, the fullest volume first. Calls `find_owner` only for the volumes that
+    /// the report names.
     pub(super) fn findings(&self, find_owner: impl Fn(&Volume) -> Owner) -> Vec<Finding> {
         let mut full = Vec::from_iter(&self.volumes);
         full.retain(|volume| volume.used_percent() > WARNING_PERCENT);

@@ -1,8 +1,8 @@
 //! The link of the proxy, and the secrets of the browser that has opened the link. No I/O.
 //!
-//! As on a master, a request needs a cookie and a key. Every server on 127.0.0.1 gets the cookie, but only the page
-//! knows the key. The browser never learns the master's secrets, because an open tab sends its own secrets to any
-//! program that takes the port after the proxy has ended.
+//! As on a master, a request needs a cookie and a key. Every server on 127.0.0.1 gets the cookie,
+//! but only the page knows the key. The browser never learns the master's secrets, because an open
+//! tab sends its own secrets to any program that takes the port after the proxy has ended.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -30,7 +30,8 @@ impl Secret {
         &self.0
     }
 
-    /// Compares in constant time, because other users of this machine can measure the time precisely.
+    /// Compares in constant time, because other users of this machine can measure the time
+    /// precisely.
     fn matches(&self, presented: &[u8]) -> bool {
         self.0.as_bytes().ct_eq(presented).into()
     }
@@ -67,7 +68,8 @@ impl Login {
     }
 }
 
-/// The proxy either waits for its link to be opened, or serves the browser that has opened the link.
+/// The proxy either waits for its link to be opened, or serves the browser that has opened the
+/// link.
 pub(super) enum Admission {
     Waiting { ticket: Secret, issued: Instant },
     Admitted(Arc<Login>),

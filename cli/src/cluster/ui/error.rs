@@ -35,7 +35,8 @@ pub(super) enum UiError {
 }
 
 impl UiError {
-    /// Returns the HTTP status. The page takes 401 for the end of its login, and retries after other failures.
+    /// Returns the HTTP status. The page takes 401 for the end of its login, and retries after
+    /// other failures.
     pub(super) fn status(&self) -> StatusCode {
         match self {
             Self::OtherHost | Self::OtherSite => StatusCode::FORBIDDEN,

@@ -1,4 +1,5 @@
-//! Sends requests to the first master that answers. Any master will do, because followers forward to the leader.
+//! Sends requests to the first master that answers. Any master will do, because followers forward
+//! to the leader.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -17,7 +18,8 @@ use tokio::time::timeout;
 use super::SESSION_PATH;
 use super::error::{Cause, UiError};
 
-/// Timeout for the connection and its TLS handshake. The page waits twice as long, which leaves time for another master.
+/// Timeout for the connection and its TLS handshake. The page waits twice as long, which leaves
+/// time for another master.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for the head of a response, and for a body that this program reads itself.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -59,8 +61,8 @@ pub(super) struct Masters {
     preferred: AtomicUsize,
 }
 
-/// Makes later requests start at the position `next`. It does so when dropped, because the browser may give up on a
-/// silent master before a timeout of the proxy expires.
+/// Makes later requests start at the position `next`. It does so when dropped, because the browser
+/// may give up on a silent master before a timeout of the proxy expires.
 struct Attempt<'a> {
     preferred: &'a AtomicUsize,
     next: usize,
@@ -75,8 +77,9 @@ impl Drop for Attempt<'_> {
 impl Masters {
     /// `locator` is the value of `--master`.
     pub(super) fn new(locator: &str, user: Identity) -> Result<Self, LocatorError> {
-        // Without TLS, the connection proves nothing about the user. The user's identity then only makes `secure`
-        // check the owner of a local server, which a session's secrets need as much as a password does.
+        // Without TLS, the connection proves nothing about the user. The user's identity then only
+        // makes `secure` check the owner of a local server, which a session's secrets need as much
+        // as a password does.
         let guest = if user.is_encrypted() { user.anonymous() } else { user.clone() };
         Ok(Self {
             detector: Detector::parse(locator)?,
@@ -103,7 +106,8 @@ impl Masters {
         self.forward(request).await.map(drop)
     }
 
-    /// Sends a request with the user's certificate, credential or token, and parses its JSON response.
+    /// Sends a request with the user's certificate, credential or token, and parses its JSON
+    /// response.
     pub(super) async fn call<T: DeserializeOwned>(
         &self,
         method: Method,
@@ -127,7 +131,8 @@ impl Masters {
         self.send(&self.guest, request).await
     }
 
-    /// Tries each master once. Repeating is safe, because at worst it creates a session or a ticket that stays unused.
+    /// Tries each master once. Repeating is safe, because at worst it creates a session or a ticket
+    /// that stays unused.
     async fn send(
         &self,
         identity: &Identity,

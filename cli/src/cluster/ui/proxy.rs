@@ -34,9 +34,11 @@ use crate::client::context::renew_certificate;
 use crate::output::failure::{Failure, note, warn};
 use crate::platform::interrupt::Interrupts;
 
-/// Maximum number of open connections; further connections wait. Each takes two of the 256 files that macOS allows.
+/// Maximum number of open connections; further connections wait. Each takes two of the 256 files
+/// that macOS allows.
 const CONNECTIONS_MAX: usize = 100;
-/// Maximum size of a request's head. It holds all the cookies that pages on other ports can set: 180 of 4 KiB.
+/// Maximum size of a request's head. It holds all the cookies that pages on other ports can set:
+/// 180 of 4 KiB.
 const HEAD_BYTES_MAX: usize = 1 << 20;
 /// Timeout for a request's head, which also closes idle connections.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
@@ -47,13 +49,15 @@ const LOGOUT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A master's response, or the proxy's own.
 type Reply = Response<Either<Incoming, String>>;
-/// A connection's place among [`CONNECTIONS_MAX`]. A WebSocket keeps the place after the HTTP exchange.
+/// A connection's place among [`CONNECTIONS_MAX`]. A WebSocket keeps the place after the HTTP
+/// exchange.
 type Slot = Arc<OwnedSemaphorePermit>;
 
 struct Proxy {
     global: Global,
     masters: Masters,
-    /// The only valid `Host`. It is an IP address, because another user may listen at the IPv6 address of `localhost`.
+    /// The only valid `Host`. It is an IP address, because another user may listen at the IPv6
+    /// address of `localhost`.
     host: String,
     /// Contains the port, so that the proxies of several clusters keep their own cookies.
     cookie_name: String,
@@ -168,7 +172,8 @@ impl Proxy {
         Ok(reply)
     }
 
-    /// Completes `forwarded` with the method and the allowed headers of `request`, and sends it to a master.
+    /// Completes `forwarded` with the method and the allowed headers of `request`, and sends it to
+    /// a master.
     async fn forward(
         &self,
         route: Route,
@@ -188,7 +193,8 @@ impl Proxy {
         Ok(response.map(Either::Left))
     }
 
-    /// Exchanges the link's ticket for a cookie and a key. The link stays valid if the masters create no session.
+    /// Exchanges the link's ticket for a cookie and a key. The link stays valid if the masters
+    /// create no session.
     async fn log_in(&self, request: &Request<()>) -> Result<Reply, UiError> {
         // The lock is held throughout, so that only one of two concurrent requests gets the login.
         let mut admission = self.admission.lock().await;
@@ -220,7 +226,8 @@ impl Proxy {
         Ok(reply)
     }
 
-    /// Ends the browser's login. The new link has the same origin, so the page keeps the drafts of its editor.
+    /// Ends the browser's login. The new link has the same origin, so the page keeps the drafts of
+    /// its editor.
     async fn end(&self, login: &Login) {
         let mut admission = self.admission.lock().await;
         if !login.ended.is_cancelled() {

@@ -32,7 +32,8 @@ impl Route {
         if headers.get_all(ORIGIN).iter().any(|origin| origin != own_origin.as_str()) {
             return Err(UiError::OtherSite);
         }
-        // A page on another port of this machine is `same-site`. Its images and frames have no `Origin`.
+        // A page on another port of this machine is `same-site`. Its images and frames have no
+        // `Origin`.
         let is_other_site = headers
             .get("sec-fetch-site")
             .is_some_and(|site| site != "same-origin" && site != "none");

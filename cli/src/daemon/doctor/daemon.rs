@@ -25,7 +25,8 @@ const ROUTES: Check = Check("routes");
 /// Time for a router that has just started to get its routes.
 const ROUTES_PATIENCE: Duration = Duration::from_secs(5);
 
-/// A certificate expires soon in the last tenth of its lifetime. Automatic renewal begins much earlier.
+/// A certificate expires soon in the last tenth of its lifetime. Automatic renewal begins much
+/// earlier.
 const EXPIRY_DIVISOR: u32 = 10;
 
 pub(super) async fn master(flags: &mezzo_master::Flags) -> Vec<Finding> {

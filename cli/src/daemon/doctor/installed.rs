@@ -1,4 +1,5 @@
-//! Finds the daemons of this machine, and checks each daemon with the settings that its systemd unit reads.
+//! Finds the daemons of this machine, and checks each daemon with the settings that its systemd
+//! unit reads.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -43,7 +44,8 @@ fn settings_files(daemon: Daemon, config_dir: &Path) -> Option<Vec<PathBuf>> {
     is_set_up.then_some(files)
 }
 
-/// Runs `mezzo doctor -- DAEMON`. Only another process can parse the flags with the daemon's environment.
+/// Runs `mezzo doctor -- DAEMON`. Only another process can parse the flags with the daemon's
+/// environment.
 async fn check_in_child(daemon: Daemon, files: &[PathBuf]) -> Result<Vec<Finding>, Failure> {
     let mut variables = BTreeMap::new();
     for file in files {

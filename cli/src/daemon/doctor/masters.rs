@@ -16,12 +16,14 @@ use crate::output::quantity::age;
 const MASTERS: Check = Check("masters");
 const CLOCK: Check = Check("clock");
 
-/// Smallest difference between clocks that is reported. The header `Date` has whole seconds, and servers cache it.
+/// Smallest difference between clocks that is reported. The header `Date` has whole seconds, and
+/// servers cache it.
 const SKEW_WARNING: Duration = Duration::from_secs(10);
 /// Difference that tokens no longer tolerate.
 const SKEW_ERROR: Duration = Duration::from_secs(60);
 
-/// The smallest difference between a master's clock and this machine's clock that explains a response.
+/// The smallest difference between a master's clock and this machine's clock that explains a
+/// response.
 struct Skew {
     master: String,
     amount: Duration,
@@ -102,7 +104,8 @@ async fn measure_skew(
     }
     let date = response.headers().get(header::DATE).ok_or(ResponseError::NoDate)?;
     let date = httpdate::parse_http_date(date.to_str()?)?;
-    // A slow response must not look like a wrong clock, so every date during the exchange counts as exact.
+    // A slow response must not look like a wrong clock, so every date during the exchange counts as
+    // exact.
     let (amount, direction) = match sent.duration_since(date) {
         Ok(amount) => (amount, "ahead of"),
         Err(_) => (date.duration_since(SystemTime::now()).unwrap_or_default(), "behind"),

@@ -24,7 +24,8 @@ impl TemporaryFile {
         let mut name = path.file_name().unwrap_or_default().to_owned();
         name.push(".unfinished");
         let temporary = path.with_file_name(name);
-        // A backup contains secrets that allow impersonating the master, so only its owner may read it.
+        // A backup contains secrets that allow impersonating the master, so only its owner may read
+        // it.
         let draft =
             Draft::at(&temporary, 0o600).map_err(|error| write_failure(&temporary, &error))?;
         Ok(Self { path: path.to_owned(), temporary, out: BufWriter::new(draft) })
@@ -70,8 +71,8 @@ fn report_written(path: &Path, header: &BackupHeader) -> Result<(), Failure> {
 /// The key that a restore checks.
 #[derive(Debug, clap::Args)]
 pub(crate) struct KeyFlags {
-    /// The masters' key file, to check that it decrypts the backup's secrets [default: master/ca-key.pem in
-    /// --config-dir]
+    /// The masters' key file, to check that it decrypts the backup's secrets [default:
+    /// master/ca-key.pem in --config-dir]
     #[arg(long, value_name = "FILE", env = "MEZZO_MASTER_SECRETS_KEY")]
     secrets_key: Option<PathBuf>,
 

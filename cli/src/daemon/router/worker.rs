@@ -1,10 +1,12 @@
 //! The two processes of `--background-drain`.
 //!
-//! systemd starts the next router only after the main process has exited, and a drain can take minutes. The main
-//! process therefore only starts a worker, which serves the clients and can outlive the main process.
+//! systemd starts the next router only after the main process has exited, and a drain can take
+//! minutes. The main process therefore only starts a worker, which serves the clients and can
+//! outlive the main process.
 //!
-//! The worker's stdin is a socket to the main process. The end of that stream asks the worker to drain, so the worker
-//! also stops if the main process is killed. The worker sends one byte when it has released its ports and files.
+//! The worker's stdin is a socket to the main process. The end of that stream asks the worker to
+//! drain, so the worker also stops if the main process is killed. The worker sends one byte when it
+//! has released its ports and files.
 
 use std::env::{args_os, var_os};
 use std::io::{self, Write};
@@ -48,7 +50,8 @@ impl MainProcess {
         Ok(Some(Self { reader: into_async(writer.try_clone()?)?, writer }))
     }
 
-    /// Returns a future that waits for the request to drain, and a function that lets the main process exit.
+    /// Returns a future that waits for the request to drain, and a function that lets the main
+    /// process exit.
     pub(super) fn handover(self) -> (impl Future<Output = ()>, impl FnOnce()) {
         let Self { mut reader, mut writer } = self;
         // An error means that the main process has ended already.

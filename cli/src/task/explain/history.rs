@@ -56,7 +56,8 @@ pub(super) fn status_rows(task: &Task) -> Vec<StatusRow> {
 }
 
 impl StatusRow {
-    /// Orders by time. A `TASK_KILLING` has the same time as the failure that caused it, and follows that failure.
+    /// Orders by time. A `TASK_KILLING` has the same time as the failure that caused it, and
+    /// follows that failure.
     pub(super) fn order(&self, other: &Self) -> Ordering {
         let is_killing = |row: &Self| row.state == "TASK_KILLING";
         let by_time = self.time.unwrap_or_default().total_cmp(&other.time.unwrap_or_default());
@@ -70,8 +71,8 @@ impl Row for StatusRow {
     fn cells(&self) -> Vec<String> {
         let reason = match self.reason {
             Some(reason) => reason.trim_start_matches("REASON_"),
-            // When a failed health check kills a task, the final status has no `reason` field, as in Mesos. Supply a
-            // reason for display.
+            // When a failed health check kills a task, the final status has no `reason` field, as
+            // in Mesos. Supply a reason for display.
             None if self.state == "TASK_KILLED" && self.healthy == Some(false) => {
                 "health check failed"
             }

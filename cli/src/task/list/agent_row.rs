@@ -25,7 +25,8 @@ pub(crate) struct AgentRow {
     ///
     /// - `active`: connected and accepting tasks
     /// - `deactivated`: connected, but an operator stopped its offers
-    /// - `draining`, `drained`: its tasks are being moved or killed, or were killed, at an operator's request
+    /// - `draining`, `drained`: its tasks are being moved or killed, or were killed, at an
+    ///   operator's request
     /// - `shutting_down`: its machine has announced a shutdown or reboot
     /// - `suspect`: has stopped answering, so the states of its tasks are unknown
     /// - `disconnected`: not connected, but expected to return
@@ -36,7 +37,8 @@ pub(crate) struct AgentRow {
     /// For a suspect agent: `machine`, `daemon` or `shutdown`.
     cause: Option<&'static str>,
     problems: Vec<Problem>,
-    /// Time at which the state was entered, if the master reports it. For a suspect agent, the time of its last answer.
+    /// Time at which the state was entered, if the master reports it. For a suspect agent, the time
+    /// of its last answer.
     since: Option<f64>,
     /// The version of Mesos' API.
     version: Option<String>,
@@ -151,7 +153,8 @@ impl AgentRow {
         AgentRow { state, since, age_seconds, ..AgentRow::recovered(&agent.agent_info) }
     }
 
-    /// Replaces the state with the agent's condition, which is more urgent than a drain or a lost connection.
+    /// Replaces the state with the agent's condition, which is more urgent than a drain or a lost
+    /// connection.
     pub(crate) fn with_condition(self, condition: Option<Condition<'_>>, now: f64) -> Self {
         match condition {
             Some(Condition::Suspect(Suspect { silence, cause, .. })) => AgentRow {

@@ -9,7 +9,8 @@ use mezzo_sdk::Master;
 use mezzo_sdk::v1::master::response::get_agents::Agent;
 use mezzo_sdk::v1::{ResourceStatistics, Task, TaskState};
 
-/// Time for all agents together. The list of tasks must not wait long for agents that are down or behind a firewall.
+/// Time for all agents together. The list of tasks must not wait long for agents that are down or
+/// behind a firewall.
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// Number of agents that are called concurrently.
 const AGENTS_AT_ONCE: usize = 64;
@@ -45,7 +46,8 @@ impl DiskUsage {
         usage
     }
 
-    /// Returns the statistics of a running task's container, which the tasks of a custom executor share.
+    /// Returns the statistics of a running task's container, which the tasks of a custom executor
+    /// share.
     pub(super) fn of(&self, task: &Task) -> Option<&ResourceStatistics> {
         let executor = task.executor_id.as_ref().filter(|_| !task.in_pod());
         let executor = executor.map_or(&task.task_id.value, |id| &id.value);

@@ -13,7 +13,8 @@ const UUID_CHARS: usize = 36;
 /// Length of the first group of a UUID.
 const UUID_PREFIX_CHARS: usize = 8;
 
-/// Cuts a task id after the first group of the UUID in it, if any. Commands accept the beginning of an id.
+/// Cuts a task id after the first group of the UUID in it, if any. Commands accept the beginning of
+/// an id.
 pub(super) fn task_id_prefix(id: &str) -> &str {
     let is_uuid =
         |&start: &usize| id.get(start..start + UUID_CHARS).and_then(Uuid16::parse).is_some();
@@ -25,7 +26,8 @@ pub(super) fn agent_id_suffix(id: &str) -> &str {
     id.rsplit('-').next().unwrap_or(id)
 }
 
-/// Returns for each agent id the shortest name that only this agent's machine has, or else its address.
+/// Returns for each agent id the shortest name that only this agent's machine has, or else its
+/// address.
 pub(super) fn machines(agents: &GetAgents) -> HashMap<&str, &str> {
     let names = ShortNames::new(known_agents(agents).flat_map(|info| {
         machine_names(info).into_iter().map(|name| (name, info.hostname.as_str()))

@@ -20,7 +20,8 @@ use crate::task::list::{amount, pod_of};
 use crate::task::lookup::container_name;
 use crate::task::waiting::WaitingTasks;
 
-/// Maximum length of a message in the table, in characters. `mezzo explain task` shows the full text.
+/// Maximum length of a message in the table, in characters. `mezzo explain task` shows the full
+/// text.
 const DETAILS_MAX: usize = 80;
 
 /// The JSON form of a task. Times are seconds since 1970.
@@ -30,7 +31,8 @@ pub(crate) struct TaskRow {
     name: String,
     /// Id of the task's pod.
     pod: Option<String>,
-    /// State in Mesos' spelling, such as `TASK_RUNNING`; `waiting` for tasks that wait for an offer.
+    /// State in Mesos' spelling, such as `TASK_RUNNING`; `waiting` for tasks that wait for an
+    /// offer.
     state: &'static str,
     /// Time of the last answer of a suspect agent. `state` is then only the last known state.
     silent_since: Option<f64>,
@@ -46,7 +48,8 @@ pub(crate) struct TaskRow {
     cpus: f64,
     mem_mb: f64,
     disk_mb: f64,
-    /// Usage and enforced limit of the sandbox and the writable layer, if the task runs and its agent has answered.
+    /// Usage and enforced limit of the sandbox and the writable layer, if the task runs and its
+    /// agent has answered.
     disk_used_bytes: Option<u64>,
     disk_limit_bytes: Option<u64>,
     /// Port ranges, such as `31000-31002,31007`; empty without ports.
@@ -55,8 +58,8 @@ pub(crate) struct TaskRow {
     network: TaskNetwork,
     /// Latest result of the health check, if any.
     healthy: Option<bool>,
-    /// Latest result of the task's Mesos `CheckInfo` check, which is separate from the health check: the exit code, the
-    /// HTTP status, or whether TCP connected.
+    /// Latest result of the task's Mesos `CheckInfo` check, which is separate from the health
+    /// check: the exit code, the HTTP status, or whether TCP connected.
     check: Option<String>,
     /// Time at which the state was entered.
     since: Option<f64>,
@@ -69,7 +72,8 @@ pub(crate) struct TaskRow {
 
     #[serde(skip)]
     age_seconds: Option<f64>,
-    /// True if the task is running and has a health check. The table then shows `starting` until the first result.
+    /// True if the task is running and has a health check. The table then shows `starting` until
+    /// the first result.
     #[serde(skip)]
     unknown_health: bool,
 }
@@ -109,7 +113,8 @@ impl TaskRow {
             disk_limit_bytes: None,
             ports: quantity::ports(&task.resources),
             network: TaskNetwork::of(task),
-            // Show "healthy" only while the task runs, but keep "unhealthy" after a health check has killed the task.
+            // Show "healthy" only while the task runs, but keep "unhealthy" after a health check
+            // has killed the task.
             healthy: newest
                 .and_then(|status| status.healthy)
                 .filter(|&healthy| running.is_some() || !healthy),
@@ -144,7 +149,8 @@ impl TaskRow {
         TaskRow { disk_used_bytes, disk_limit_bytes, ..self }
     }
 
-    /// Marks the task as unknown if its agent is silent. The results of its checks are then out of date.
+    /// Marks the task as unknown if its agent is silent. The results of its checks are then out of
+    /// date.
     pub(crate) fn with_silence(self, silence: Option<Silence<'_>>, now: f64) -> Self {
         let Some(silence) = silence else { return self };
         TaskRow {
@@ -158,8 +164,8 @@ impl TaskRow {
         }
     }
 
-    /// Builds a single row that stands for all of a framework's tasks that are still waiting for an offer.
-    /// `reason` says why they wait.
+    /// Builds a single row that stands for all of a framework's tasks that are still waiting for an
+    /// offer. `reason` says why they wait.
     pub(crate) fn waiting(info: &FrameworkInfo, waiting: &WaitingTasks, reason: String) -> Self {
         let WaitingTasks { count, demand, .. } = waiting;
         let name = info.name.strip_prefix("mezzo run ").unwrap_or(&info.name);
@@ -226,8 +232,9 @@ impl TaskRow {
         }
     }
 
-    /// Formats the result of the health check: `healthy`, `unhealthy` or, before the first result, `starting`. Appends
-    /// the result of the task's `CheckInfo` check, a separate Mesos check that only reports and never kills the task.
+    /// Formats the result of the health check: `healthy`, `unhealthy` or, before the first result,
+    /// `starting`. Appends the result of the task's `CheckInfo` check, a separate Mesos check that
+    /// only reports and never kills the task.
     fn health(&self) -> String {
         let health = match self.healthy {
             Some(true) => Some("healthy"),
@@ -251,7 +258,8 @@ impl TaskRow {
         }
     }
 
-    /// Returns why the agent killed the task. The exit status of such a task shows only how it reacted to the signal.
+    /// Returns why the agent killed the task. The exit status of such a task shows only how it
+    /// reacted to the signal.
     fn kill_cause(&self) -> Option<&'static str> {
         match self.reason.and_then(Reason::from_str_name) {
             Some(Reason::ContainerLimitationMemory) => Some("out of memory"),

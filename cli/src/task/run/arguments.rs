@@ -40,17 +40,18 @@ second Ctrl-C exits without waiting.
 After --detach, use `mezzo logs` to see the task's output and `mezzo kill` to stop it. The task \
 is not restarted when it ends.")]
 pub(crate) struct RunArguments {
-    /// CPU request and limit per instance. Without this flag an instance requests 0.1 CPUs and may use more
-    /// while they are idle.
+    /// CPU request and limit per instance. Without this flag an instance requests 0.1 CPUs and may
+    /// use more while they are idle.
     #[arg(long, value_name = "N", value_parser = positive_amount)]
     pub(crate) cpus: Option<f64>,
 
-    /// Memory per instance, in megabytes or with a unit, such as 1G; at least 32M. An instance that uses more is killed.
+    /// Memory per instance, in megabytes or with a unit, such as 1G; at least 32M. An instance that
+    /// uses more is killed.
     #[arg(long, value_name = "SIZE", default_value = "32", value_parser = parse_memory)]
     pub(crate) mem: f64,
 
-    /// Disk space per instance, in megabytes or with a unit, such as 10G. An instance that writes more gets an error
-    /// or is killed [default: no limit]
+    /// Disk space per instance, in megabytes or with a unit, such as 10G. An instance that writes
+    /// more gets an error or is killed [default: no limit]
     #[arg(long, value_name = "SIZE", value_parser = parse_megabytes)]
     pub(crate) disk: Option<f64>,
 
@@ -70,22 +71,23 @@ pub(crate) struct RunArguments {
     #[arg(long, value_parser = parse_name)]
     pub(crate) name: Option<String>,
 
-    /// User to run the task as [default: the context's user, or the current user; with --image, the image's user or root]
+    /// User to run the task as [default: the context's user, or the current user; with --image, the
+    /// image's user or root]
     #[arg(long)]
     pub(crate) user: Option<String>,
 
-    /// Role whose resources are used [default: the context's role; else the default role of apps if only that role
-    /// has the task's secrets; else *]
+    /// Role whose resources are used [default: the context's role; else the default role of apps if
+    /// only that role has the task's secrets; else *]
     #[arg(long)]
     pub(super) role: Option<String>,
 
-    /// Borrow CPUs and memory from agents with --lend. They count against no quota, but the task can be evicted at any
-    /// time.
+    /// Borrow CPUs and memory from agents with --lend. They count against no quota, but the task
+    /// can be evicted at any time.
     #[arg(long)]
     pub(crate) revocable: bool,
 
-    /// Evict tasks of preemptible roles if the cluster is full. The master needs --preempt-after, and --role needs a
-    /// guarantee or a higher priority.
+    /// Evict tasks of preemptible roles if the cluster is full. The master needs --preempt-after,
+    /// and --role needs a guarantee or a higher priority.
     #[arg(long, conflicts_with = "revocable")]
     pub(crate) preempt: bool,
 
@@ -97,13 +99,13 @@ pub(crate) struct RunArguments {
     #[arg(long, value_name = "NAME=SECRET", value_parser = parse_secret_variable)]
     pub(crate) secret: Vec<(String, String)>,
 
-    /// Mount a secret as a read-only file; may be repeated. A relative PATH is in the sandbox; an absolute PATH needs
-    /// --image. The default mode is 0444 in an image, and 0400 otherwise.
+    /// Mount a secret as a read-only file; may be repeated. A relative PATH is in the sandbox; an
+    /// absolute PATH needs --image. The default mode is 0444 in an image, and 0400 otherwise.
     #[arg(long, value_name = "SECRET:PATH[:mode=OCTAL]")]
     secret_file: Vec<SecretFile>,
 
-    /// File to fetch into the sandbox: a path on the agent or an HTTP(S) URL. Archives are unpacked. May be
-    /// repeated.
+    /// File to fetch into the sandbox: a path on the agent or an HTTP(S) URL. Archives are
+    /// unpacked. May be repeated.
     #[arg(long, value_name = "URI")]
     pub(crate) uri: Vec<String>,
 
@@ -111,13 +113,13 @@ pub(crate) struct RunArguments {
     #[arg(long, value_name = "URI")]
     pub(crate) uri_executable: Vec<String>,
 
-    /// Number of instances. With more than one, the ids end in .0, .1 and so on, and a summary is printed
-    /// instead of the output; use `mezzo logs` to see the output.
+    /// Number of instances. With more than one, the ids end in .0, .1 and so on, and a summary is
+    /// printed instead of the output; use `mezzo logs` to see the output.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub(crate) instances: u32,
 
-    /// Wait until all instances fit, and launch them together; at most 1,000. If an instance fails, the others are
-    /// killed, unless the run has detached.
+    /// Wait until all instances fit, and launch them together; at most 1,000. If an instance fails,
+    /// the others are killed, unless the run has detached.
     #[arg(long, conflicts_with = "preempt")]
     pub(crate) gang: bool,
 
@@ -129,7 +131,8 @@ pub(crate) struct RunArguments {
     #[arg(long, value_name = "TIME", value_parser = positive_duration)]
     pub(crate) grace: Option<Duration>,
 
-    /// Time to wait for a suitable offer before reporting which resources are missing. The task keeps waiting.
+    /// Time to wait for a suitable offer before reporting which resources are missing. The task
+    /// keeps waiting.
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = positive_duration)]
     pub(crate) patience: Duration,
 
@@ -144,7 +147,8 @@ pub(crate) struct RunArguments {
     #[arg(last = true, required_unless_present = "image", value_name = "COMMAND")]
     pub(crate) command: Vec<String>,
 
-    // Keep the flattened groups last: clap applies a group's help heading to all fields that follow the group.
+    // Keep the flattened groups last: clap applies a group's help heading to all fields that follow
+    // the group.
     #[command(flatten)]
     pub(crate) container: ContainerArguments,
 
@@ -162,8 +166,9 @@ pub(crate) struct RunArguments {
 }
 
 impl RunArguments {
-    /// Returns the user for the `FrameworkInfo`. Tasks run as this user unless `--user` or their image names a user.
-    /// With `--image` the result is root, so that an image without a user runs as root.
+    /// Returns the user for the `FrameworkInfo`. Tasks run as this user unless `--user` or their
+    /// image names a user. With `--image` the result is root, so that an image without a user runs
+    /// as root.
     pub(crate) fn user(&self, global: &Global) -> Result<String, Failure> {
         if self.container.image.is_some() {
             return Ok("root".to_owned());
@@ -196,8 +201,8 @@ impl RunArguments {
         }
     }
 
-    /// Builds the tasks in instance order. `--name` is used as the id. A name derived from the command gets a
-    /// random suffix to distinguish it from other runs.
+    /// Builds the tasks in instance order. `--name` is used as the id. A name derived from the
+    /// command gets a random suffix to distinguish it from other runs.
     pub(crate) fn tasks(&self) -> Vec<Task> {
         let name = self.name();
         let id_prefix = match &self.name {
@@ -320,8 +325,8 @@ fn name_of_command(program: &str) -> String {
     if name.is_empty() || name == "." || name == ".." { "task".to_owned() } else { name }
 }
 
-/// Returns five random letters and digits, from an alphabet without look-alike characters. The randomness comes from
-/// `RandomState`, which the standard library seeds differently each time.
+/// Returns five random letters and digits, from an alphabet without look-alike characters. The
+/// randomness comes from `RandomState`, which the standard library seeds differently each time.
 fn random_suffix() -> String {
     const LETTERS: &[u8; 32] = b"23456789abcdefghijkmnpqrstuvwxyz";
     let bits = RandomState::new().build_hasher().finish();

@@ -139,8 +139,8 @@ impl Batch {
             })
     }
 
-    /// Spreads waiting tasks over the offers, and marks those tasks as launched. Returns the indexes of the tasks
-    /// that were added to each pool.
+    /// Spreads waiting tasks over the offers, and marks those tasks as launched. Returns the
+    /// indexes of the tasks that were added to each pool.
     pub(crate) fn place(&mut self, pools: &mut [OfferPool]) -> Vec<Vec<usize>> {
         let target = u32::try_from(self.len()).unwrap_or(u32::MAX);
         let reject = |agent: &AgentProfile, mismatches| self.rejections.record(agent, mismatches);
@@ -163,7 +163,8 @@ impl Batch {
         (self.demand.clone(), self.placement.clone())
     }
 
-    /// Describes the next waiting task for the master. Returns `None` if no task waits, or no agent is allowed.
+    /// Describes the next waiting task for the master. Returns `None` if no task waits, or no agent
+    /// is allowed.
     pub(crate) fn stated_demand(&self, preempt: bool) -> Option<v1::scheduler::Demand> {
         if !self.is_waiting() {
             return None;
@@ -191,7 +192,8 @@ impl Batch {
         }
     }
 
-    /// Applies a status update. Returns the task's index and the effect, unless the task is not active in this run.
+    /// Applies a status update. Returns the task's index and the effect, unless the task is not
+    /// active in this run.
     pub(crate) fn update(&mut self, status: &TaskStatus) -> Option<(usize, Transition)> {
         let index = *self.by_id.get(&status.task_id.value)?;
         let entry = self.entries.get_mut(index).filter(|entry| entry.phase.is_active())?;

@@ -13,8 +13,8 @@ const VOLUME_OPTIONS: &[&str] =
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Image and volumes")]
 pub(crate) struct ContainerArguments {
-    /// Container image to run in, such as debian:12. As with `docker run`, the command follows the image's entrypoint, and
-    /// may be left out.
+    /// Container image to run in, such as debian:12. As with `docker run`, the command follows the
+    /// image's entrypoint, and may be left out.
     #[arg(long)]
     pub(crate) image: Option<String>,
 
@@ -22,7 +22,8 @@ pub(crate) struct ContainerArguments {
     #[arg(long, requires = "image")]
     always_pull: bool,
 
-    /// Secret with registry credentials, as a Docker configuration file [default: the role's `mezzo secret login`]
+    /// Secret with registry credentials, as a Docker configuration file [default: the role's
+    /// `mezzo secret login`]
     #[arg(long, value_name = "SECRET", requires = "image")]
     pub(super) pull_secret: Option<String>,
 
@@ -40,17 +41,20 @@ pub(crate) struct ContainerArguments {
 
     /// Mount a volume; may be repeated.
     ///
-    /// SOURCE is an absolute path on the agent, ./PATH in the sandbox, image://IMAGE, or the name of a volume that the
-    /// agent keeps. A relative TARGET is in the sandbox; an absolute TARGET needs --image. Without SOURCE, the
-    /// volume ends with the task. OPTIONS are ro and nocopy, separated by commas.
-    /// With driver=DRIVER, a volume plugin provides the named volume, and opt=KEY=VALUE passes an option to it.
+    /// SOURCE is an absolute path on the agent, ./PATH in the sandbox, image://IMAGE, or the name
+    /// of a volume that the agent keeps. A relative TARGET is in the sandbox; an absolute TARGET
+    /// needs --image. Without SOURCE, the volume ends with the task. OPTIONS are ro and nocopy,
+    /// separated by commas.
+    /// With driver=DRIVER, a volume plugin provides the named volume, and opt=KEY=VALUE passes an
+    /// option to it.
     #[arg(short, long, value_name = "[SOURCE:]TARGET[:OPTIONS]", value_parser = parse_volume)]
     volume: Vec<Volume>,
 
     /// Send a local text file to the task; may be repeated.
     ///
-    /// A relative PATH is in the sandbox; an absolute PATH needs --image. OPTIONS are separated by commas: template
-    /// replaces {{ NAME }} by the task's variable, which may be a secret; mode=0755 sets the permissions.
+    /// A relative PATH is in the sandbox; an absolute PATH needs --image. OPTIONS are separated by
+    /// commas: template replaces {{ NAME }} by the task's variable, which may be a secret;
+    /// mode=0755 sets the permissions.
     #[arg(long, value_name = "LOCAL:PATH[:OPTIONS]", value_parser = read_file)]
     file: Vec<Volume>,
 }

@@ -1,4 +1,5 @@
-//! Tells the master which task the run waits for, so that the master can take back unused offers or preempt.
+//! Tells the master which task the run waits for, so that the master can take back unused offers or
+//! preempt.
 
 use mezzo_sdk::v1::scheduler::Demand;
 use mezzo_sdk::{CallError, Calls};
@@ -24,8 +25,8 @@ impl StatedDemand {
         self.stated = None;
     }
 
-    /// States the demand of the next waiting task, or withdraws the demand. Does nothing if the master has it already.
-    /// A failure does not end the run, which still gets ordinary offers.
+    /// States the demand of the next waiting task, or withdraws the demand. Does nothing if the
+    /// master has it already. A failure does not end the run, which still gets ordinary offers.
     pub(super) async fn update(&mut self, calls: &Calls, batch: &Batch) {
         let demand = batch.stated_demand(self.preempt);
         if demand == self.stated {

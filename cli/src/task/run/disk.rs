@@ -34,7 +34,8 @@ impl IoArguments {
     }
 }
 
-/// Parses a size into bytes. Requires a unit, because a bare number means bytes to Docker and megabytes to Mesos.
+/// Parses a size into bytes. Requires a unit, because a bare number means bytes to Docker and
+/// megabytes to Mesos.
 fn parse_speed(text: &str) -> Result<u64, String> {
     match parse_size(text) {
         Ok(bytes) if bytes >= 1 << 20 => Ok(bytes),

@@ -25,7 +25,8 @@ fn unhealthy(status: &TaskStatus) -> bool {
     status.healthy == Some(false)
 }
 
-/// Returns a copy of `status`. If the task's program was not found, the copy's message names the program and adds a hint.
+/// Returns a copy of `status`. If the task's program was not found, the copy's message names the
+/// program and adds a hint.
 pub(crate) fn with_program_name(task: &Task, status: &TaskStatus) -> TaskStatus {
     let program = match task.program() {
         Some(program) if status.program_not_found() => program,
@@ -49,8 +50,8 @@ fn out_of_memory_message(status: &TaskStatus) -> Option<String> {
     ))
 }
 
-/// Describes a task's failure: a summary line, then the rest of the status message. Returns `None` if the task
-/// succeeded.
+/// Describes a task's failure: a summary line, then the rest of the status message. Returns `None`
+/// if the task succeeded.
 pub(crate) fn failure_message(task_id: &str, status: &TaskStatus) -> Option<String> {
     let verb = match status.state() {
         TaskState::TaskFinished if exit_code(status) == 0 => return None,

@@ -26,7 +26,8 @@ pub(super) fn declare(
     }
 }
 
-/// Removes the capability once the gang is placed, because the master allows it to a limited number of frameworks.
+/// Removes the capability once the gang is placed, because the master allows it to a limited number
+/// of frameworks.
 pub(super) fn retire(framework: Framework) -> Framework {
     framework.without_capability(OptimisticOffers)
 }

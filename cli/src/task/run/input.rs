@@ -34,7 +34,8 @@ impl InputArguments {
     }
 }
 
-/// Passes standard input to the task while [`failure`](Self::failure) is awaited. Dropping it restores the terminal.
+/// Passes standard input to the task while [`failure`](Self::failure) is awaited. Dropping it
+/// restores the terminal.
 #[derive(Default)]
 pub(crate) struct Input<'g>(Option<LocalBoxFuture<'g, Result<Infallible, Failure>>>);
 
@@ -51,7 +52,8 @@ impl<'g> Input<'g> {
             let attach = Kind::Attach(Attach { stdin: true, replay: false, no_output: true });
             let _raw_mode =
                 match (Target { master, agent, framework_id, task_id }).open(attach).await {
-                    // The output comes from the task's log, which also has the output from before the session.
+                    // The output comes from the task's log, which also has the output from before
+                    // the session.
                     Ok(session) => Console::Interactive.run(session, sink(), sink()).await?.1,
                     // The task has already ended.
                     Err(OperatorError::Refused { code: 404 | 409, .. }) => None,

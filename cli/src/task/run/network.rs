@@ -16,11 +16,13 @@ use crate::output::quantity;
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Network")]
 pub(crate) struct NetworkArguments {
-    /// Network to join: host, none, bridge, cluster, or the name of a CNI network [default: host; with --publish, bridge]
+    /// Network to join: host, none, bridge, cluster, or the name of a CNI network [default: host;
+    /// with --publish, bridge]
     #[arg(long, alias = "net", value_name = "NAME")]
     network: Option<String>,
 
-    /// Accept connections on the cluster network only from tasks of this role; may be repeated. Published ports stay open.
+    /// Accept connections on the cluster network only from tasks of this role; may be repeated.
+    /// Published ports stay open.
     #[arg(long, value_name = "ROLE", requires = "network")]
     #[arg(value_delimiter = ',', value_parser = parse_allowed_role)]
     allow_from: Vec<String>,
@@ -29,21 +31,24 @@ pub(crate) struct NetworkArguments {
     #[arg(long, requires = "network", conflicts_with = "allow_from")]
     allow_from_all: bool,
 
-    /// The domain of short names, which [`prepare`](Self::prepare) sets exactly on the cluster network.
+    /// The domain of short names, which [`prepare`](Self::prepare) sets exactly on the cluster
+    /// network.
     #[arg(skip)]
     search_domain: Option<String>,
 
-    /// Make a port of the task reachable on the agent's machine; may be repeated. Without HOSTPORT, the task gets any
-    /// free port, which `mezzo ps` shows. With IP, the port is open on only that address, as in 127.0.0.1:8000:80 or
-    /// 127.0.0.1::80.
+    /// Make a port of the task reachable on the agent's machine; may be repeated. Without HOSTPORT,
+    /// the task gets any free port, which `mezzo ps` shows. With IP, the port is open on only that
+    /// address, as in 127.0.0.1:8000:80 or 127.0.0.1::80.
     #[arg(short, long, value_name = "[[IP:]HOSTPORT:]PORT[/udp]", value_parser = parse_port)]
     publish: Vec<Port>,
 
-    /// Bandwidth limit for the traffic to each instance, such as 100Mbit. Needs a network other than the host's.
+    /// Bandwidth limit for the traffic to each instance, such as 100Mbit. Needs a network other
+    /// than the host's.
     #[arg(long, value_name = "RATE", value_parser = parse_rate)]
     ingress_limit: Option<u64>,
 
-    /// Bandwidth limit for the traffic from each instance, such as 100Mbit. Needs a network other than the host's.
+    /// Bandwidth limit for the traffic from each instance, such as 100Mbit. Needs a network other
+    /// than the host's.
     #[arg(long, value_name = "RATE", value_parser = parse_rate)]
     egress_limit: Option<u64>,
 }
@@ -103,13 +108,15 @@ impl NetworkArguments {
         self.publish.len()
     }
 
-    /// Fails if no agent has a requested host port among its resources, because the task would wait forever.
+    /// Fails if no agent has a requested host port among its resources, because the task would wait
+    /// forever.
     pub(crate) async fn check_host_ports(&self, global: &Global) -> Result<(), Failure> {
         let wanted = Vec::from_iter(self.publish.iter().filter_map(Port::host_port));
         if wanted.is_empty() {
             return Ok(());
         }
-        // Skip the check if listing fails: the user may be allowed to launch tasks but not to list agents.
+        // Skip the check if listing fails: the user may be allowed to launch tasks but not to list
+        // agents.
         let Ok(list) = global.connect().await?.agents().await else { return Ok(()) };
         let connected = list.agents.iter().map(|agent| &agent.agent_info);
         let agents = Vec::from_iter(connected.chain(&list.recovered_agents));
@@ -126,7 +133,8 @@ impl NetworkArguments {
     }
 }
 
-/// Returns the search domain of the apps in the role's group. The default roles stand for the top-level apps.
+/// Returns the search domain of the apps in the role's group. The default roles stand for the
+/// top-level apps.
 fn search_domain(role: &str) -> Option<String> {
     let names_in =
         |group: &str| AppNames::new(&format!("/{group}/run").parse().ok()?, PRIMARY_ZONE);
@@ -191,7 +199,8 @@ fn parse_host_ip(text: &str) -> Result<IpAddr, String> {
     Ok(address)
 }
 
-/// Parses a rate such as `1.5Mbit` into bits per second. The unit is required, because `M` alone could mean bytes.
+/// Parses a rate such as `1.5Mbit` into bits per second. The unit is required, because `M` alone
+/// could mean bytes.
 fn parse_rate(text: &str) -> Result<u64, String> {
     let text = text.strip_suffix("/s").unwrap_or(text);
     let number = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());

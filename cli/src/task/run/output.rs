@@ -13,7 +13,8 @@ use crate::output::failure::{Failure, warn};
 use crate::platform;
 use crate::task::follow::{self, CopyError, Source, TaskEnd};
 
-/// Time to wait for the next output after the task has ended, and for all output if `mezzo run` has stopped the task.
+/// Time to wait for the next output after the task has ended, and for all output if `mezzo run` has
+/// stopped the task.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Streams the task's `stdout` and `stderr` from its agent in the background.
@@ -26,8 +27,8 @@ pub(crate) struct Output {
 }
 
 impl Output {
-    /// Starts copying the task's stdout and stderr from its agent in the background. The files must exist only if the
-    /// task `has_run`.
+    /// Starts copying the task's stdout and stderr from its agent in the background. The files must
+    /// exist only if the task `has_run`.
     pub(crate) fn start(
         global: Global,
         agent_id: v1::AgentId,
@@ -52,13 +53,14 @@ impl Output {
             let gone_sender = gone_sender.clone();
             copies.spawn(async move {
                 let copied = copy(&global, &agent_id, request, end).await;
-                // Output that the agent no longer has is only a warning, so that a script does not repeat the task.
+                // Output that the agent no longer has is only a warning, so that a script does not
+                // repeat the task.
                 let is_complete = matches!(copied, Ok(()) | Err(CopyError::Missing(_)));
                 match copied {
                     Ok(()) => {}
                     Err(CopyError::Missing(_)) if !has_run => {}
-                    // Ignore a full channel. It means that the copy of the other stream (stdout or stderr) has already
-                    // reported a closed pipe, and one notification is enough.
+                    // Ignore a full channel. It means that the copy of the other stream (stdout or
+                    // stderr) has already reported a closed pipe, and one notification is enough.
                     Err(CopyError::ReaderGone) => drop(gone_sender.try_send(())),
                     Err(CopyError::Write(error)) => {
                         warn(&format!("could not print {path}: {error}"))
@@ -73,16 +75,19 @@ impl Output {
         Output { copies, ended_sender, reader_gone }
     }
 
-    /// Waits until the reader of stdout or stderr closes its pipe, which may never happen. Cancel-safe.
+    /// Waits until the reader of stdout or stderr closes its pipe, which may never happen.
+    /// Cancel-safe.
     pub(crate) async fn reader_gone(&mut self) {
         if self.reader_gone.recv().await.is_none() {
             std::future::pending::<()>().await;
         }
     }
 
-    /// Waits for the last of the output of a task that has ended. Returns whether all of it was printed.
+    /// Waits for the last of the output of a task that has ended. Returns whether all of it was
+    /// printed.
     ///
-    /// Waits for a slow reader, unless the run `is_stopped`: a signal or `--timeout` must also end a stalled pipeline.
+    /// Waits for a slow reader, unless the run `is_stopped`: a signal or `--timeout` must also end
+    /// a stalled pipeline.
     pub(crate) async fn finish(mut self, is_stopped: bool) -> bool {
         self.ended_sender.send_replace(true);
         let mut is_complete = true;

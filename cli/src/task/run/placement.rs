@@ -16,8 +16,8 @@ pub(crate) struct PlacementArguments {
 
     /// Rule for choosing agents, such as hostname:UNIQUE or rack:IS:r1; may be repeated.
     ///
-    /// FIELD is hostname, @region, @zone or an attribute of agents. OPERATOR is IS, LIKE, UNLIKE, UNIQUE, MAX_PER,
-    /// CLUSTER or GROUP_BY.
+    /// FIELD is hostname, @region, @zone or an attribute of agents. OPERATOR is IS, LIKE, UNLIKE,
+    /// UNIQUE, MAX_PER, CLUSTER or GROUP_BY.
     #[arg(long, value_name = "FIELD:OPERATOR[:VALUE]")]
     constraint: Vec<Constraint>,
 }
@@ -59,7 +59,8 @@ impl PlacementArguments {
         if names.is_empty() || self.agent.is_some() {
             return Ok(());
         }
-        // Warn also if listing fails: the user may be allowed to launch tasks but not to list agents.
+        // Warn also if listing fails: the user may be allowed to launch tasks but not to list
+        // agents.
         if global.connect().await?.agents().await.is_ok_and(|list| list.agents.len() <= 1) {
             return Ok(());
         }

@@ -55,7 +55,8 @@ impl ProblemFilter {
         missing.or_else(|| self.check(&pool.agent().id))
     }
 
-    /// Returns whether the tasks need volume drivers. The master cannot consider drivers when it evicts tasks.
+    /// Returns whether the tasks need volume drivers. The master cannot consider drivers when it
+    /// evicts tasks.
     pub(super) fn needs_drivers(&self) -> bool {
         !self.0.lock().drivers.is_empty()
     }
@@ -73,7 +74,8 @@ impl ProblemFilter {
         statement.exclude_agents(conditions.excluded_agents(network));
     }
 
-    /// Stops avoiding a broken network if all `candidates` are excluded. Returns the problem that is now tolerated.
+    /// Stops avoiding a broken network if all `candidates` are excluded. Returns the problem that
+    /// is now tolerated.
     pub(super) fn tolerate_network(&self, candidates: &[AgentId]) -> Option<Mismatch> {
         let problems: Option<Vec<_>> = candidates.iter().map(|agent| self.check(agent)).collect();
         let problem = problems?.into_iter().find(|problem| {

@@ -20,7 +20,8 @@ use crate::task::run::summary::{DetachedTask, Summary};
 use crate::task::run::{RunArguments, gang};
 use crate::task::waiting::WaitingTasks;
 
-/// Interval at which kill requests are repeated, because a request can be lost when a master or agent fails.
+/// Interval at which kill requests are repeated, because a request can be lost when a master or
+/// agent fails.
 const KILL_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Interval at which the warning about tasks that fit no offer is repeated.
@@ -35,8 +36,8 @@ const FAILURES_SHOWN: usize = 10;
 /// Exit code after `--timeout`, the same as that of timeout(1).
 const TIMED_OUT: u8 = 124;
 
-/// Time for which the master should not offer declined resources again. Used once no task is waiting. A REVIVE call
-/// clears this decline filter.
+/// Time for which the master should not offer declined resources again. Used once no task is
+/// waiting. A REVIVE call clears this decline filter.
 const REFUSE_DURATION: Duration = Duration::from_secs(3600);
 
 pub(crate) struct Runner<'r> {
@@ -44,8 +45,8 @@ pub(crate) struct Runner<'r> {
     arguments: &'r RunArguments,
     /// The framework description that this run sends to the master.
     framework: Framework,
-    /// True if this run has published its number of waiting tasks in the framework's labels, for `mezzo ps`, and has
-    /// not yet removed those labels.
+    /// True if this run has published its number of waiting tasks in the framework's labels, for
+    /// `mezzo ps`, and has not yet removed those labels.
     has_waiting_labels: bool,
     calls: Calls,
     events: Events,
@@ -132,7 +133,8 @@ impl<'r> Runner<'r> {
                 return Ok(RunOutcome::Finished);
             }
             let fallback_deadline = Instant::now() + WARNING_INTERVAL;
-            // All arms are cancel-safe: no event or signal is lost when another arm completes first.
+            // All arms are cancel-safe: no event or signal is lost when another arm completes
+            // first.
             tokio::select! {
                 event = gang::next_event(&mut self.gangs, &mut self.events) => match event {
                     Ok(GangEvent::Other(event)) => self.handle(event).await?,
@@ -170,8 +172,9 @@ impl<'r> Runner<'r> {
         }
     }
 
-    /// Accepts a broken network if no agent has a working one, and returns whether it did. A command may need only its
-    /// own machine, or examine the fault. A task with a published port, or on the cluster network, keeps waiting.
+    /// Accepts a broken network if no agent has a working one, and returns whether it did. A
+    /// command may need only its own machine, or examine the fault. A task with a published port,
+    /// or on the cluster network, keeps waiting.
     async fn fall_back_to_broken_network(&mut self) -> bool {
         if !self.arguments.network.needs_other_machines()
             && self.batch.problems().example().is_some()
@@ -194,8 +197,8 @@ impl<'r> Runner<'r> {
         }
     }
 
-    /// Prints why tasks are still waiting for an offer. Publishes their number and resources in the framework's labels,
-    /// so that `mezzo ps` can show them.
+    /// Prints why tasks are still waiting for an offer. Publishes their number and resources in the
+    /// framework's labels, so that `mezzo ps` can show them.
     async fn warn_about_waiting_tasks(&mut self) {
         let (count, demand) = (self.batch.waiting_count(), self.demand());
         let problem = self.batch.problems().example();
@@ -252,7 +255,8 @@ impl<'r> Runner<'r> {
         self.batch.task(0).demand()
     }
 
-    /// Tells the master which task waits. A gang does so too, because a commit cannot take every framework's offers.
+    /// Tells the master which task waits. A gang does so too, because a commit cannot take every
+    /// framework's offers.
     async fn state_demand(&mut self) {
         self.stated_demand.update(&self.calls, &self.batch).await;
     }
@@ -265,7 +269,8 @@ impl<'r> Runner<'r> {
                 Ok(())
             }
             Event::InverseOffers(offers) => {
-                // The tasks cannot move, so a graceful drain need not wait. The master asks again if this call is lost.
+                // The tasks cannot move, so a graceful drain need not wait. The master asks again
+                // if this call is lost.
                 let ids = offers.into_iter().map(|offer| offer.id).collect();
                 let _ = self.calls.decline_inverse_offers(ids, Some(REFUSE_DURATION)).await;
                 Ok(())
@@ -290,8 +295,8 @@ impl<'r> Runner<'r> {
         }
     }
 
-    /// Runs after each (re)subscription to the master, to make up for lost messages. Reconciles the launched tasks and,
-    /// if they are being killed, sends the kill requests again.
+    /// Runs after each (re)subscription to the master, to make up for lost messages. Reconciles the
+    /// launched tasks and, if they are being killed, sends the kill requests again.
     async fn catch_up(&mut self) {
         self.stated_demand.forget();
         self.state_demand().await;
@@ -320,7 +325,8 @@ impl<'r> Runner<'r> {
         let excluded = pools.extract_if(.., |pool| !self.batch.admit(pool));
         let mut unused = Vec::from_iter(excluded.map(|pool| pool.id().to_proto()));
         let launched = self.batch.place(&mut pools);
-        // Update the demand first, because the master makes room again as soon as its offer is used.
+        // Update the demand first, because the master makes room again as soon as its offer is
+        // used.
         self.state_demand().await;
         for (pool, tasks) in pools.into_iter().zip(launched) {
             if tasks.is_empty() {
@@ -355,7 +361,8 @@ impl<'r> Runner<'r> {
     }
 
     async fn handle_update(&mut self, status: &TaskStatus) {
-        // The agent reports the progress of an image pull for every task. Show it for one task only.
+        // The agent reports the progress of an image pull for every task. Show it for one task
+        // only.
         if status.state() == TaskState::TaskStarting
             && status.task_id.value == self.batch.task(0).id()
             && let Some(progress) = &status.message
@@ -376,7 +383,8 @@ impl<'r> Runner<'r> {
                 note(&format!("{} was not launched: {}", status.task_id.value, status.message()));
                 self.stop_tasks(FAILED).await;
             }
-            // The exit code of a gang is that of its first failure, not that of an instance that was killed for it.
+            // The exit code of a gang is that of its first failure, not that of an instance that
+            // was killed for it.
             Transition::Ended if self.gangs.is_some() && !self.batch.is_finished() => {
                 if self.stop_code.is_none() && exit_code(status) != 0 {
                     self.stop_tasks(exit_code(status)).await;
@@ -391,14 +399,15 @@ impl<'r> Runner<'r> {
                 self.batch.task(index).id()
             )),
             Transition::Ended => {
-                // A task can end without a TASK_RUNNING update, which normally starts the output streaming. It may
-                // still have written output, so start the streaming here too.
+                // A task can end without a TASK_RUNNING update, which normally starts the output
+                // streaming. It may still have written output, so start the streaming here too.
                 self.show_output(index, exit_code(status) == 0);
             }
         }
     }
 
-    /// Starts to stream the output and the input, unless the run is detached or has several instances.
+    /// Starts to stream the output and the input, unless the run is detached or has several
+    /// instances.
     fn show_output(&mut self, index: usize, has_run: bool) {
         if self.batch.len() > 1 || self.arguments.detach || self.output.is_some() {
             return;
@@ -475,8 +484,8 @@ impl<'r> Runner<'r> {
         Ok(if code == 0 && !is_complete { FAILED } else { code })
     }
 
-    /// Detaches, leaving the tasks running and the framework registered. Removes the framework if all tasks
-    /// have already ended.
+    /// Detaches, leaving the tasks running and the framework registered. Removes the framework if
+    /// all tasks have already ended.
     async fn detach(&mut self) -> Result<u8, Failure> {
         let unattended = self.framework.clone().unattended();
         if let Err(error) =
@@ -487,8 +496,8 @@ impl<'r> Runner<'r> {
                  tasks end: {error}"
             ));
         }
-        // Acknowledge the last status update before detaching. The agent sends no further updates for a task until the
-        // previous update is acknowledged.
+        // Acknowledge the last status update before detaching. The agent sends no further updates
+        // for a task until the previous update is acknowledged.
         if let Err(error) = self.events.settle().await {
             warn(&format!("could not acknowledge the last status update: {error}"));
         }

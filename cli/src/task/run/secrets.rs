@@ -48,7 +48,8 @@ pub(super) async fn check(global: &Global, arguments: &mut RunArguments) -> Resu
     Ok(())
 }
 
-/// Returns the default role of apps if that role has all the secrets, because `mezzo secret set` defaults to that role.
+/// Returns the default role of apps if that role has all the secrets, because `mezzo secret set`
+/// defaults to that role.
 async fn role_of_apps_with(
     global: &Global,
     master: &Master,

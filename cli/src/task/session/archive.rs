@@ -1,7 +1,8 @@
 //! Copies files and directories to and from a running task, as tar archives.
 //!
-//! The task controls the archives that it sends. They are therefore unpacked into an empty directory, which `tar` does
-//! not let them leave. The result is then moved into place without following symbolic links.
+//! The task controls the archives that it sends. They are therefore unpacked into an empty
+//! directory, which `tar` does not let them leave. The result is then moved into place without
+//! following symbolic links.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -25,7 +26,8 @@ const TOP_LEVEL: &str = "data";
 /// Permissions that a task cannot give to a downloaded file: writing by other users.
 const MODE_MASK: u32 = 0o022;
 
-/// Returns the name that `source` gets in a directory. As in `cp -r`, `site/.` has no name: only its contents are copied.
+/// Returns the name that `source` gets in a directory. As in `cp -r`, `site/.` has no name: only
+/// its contents are copied.
 pub(crate) fn name_of_copy(source: &Path) -> Option<&OsStr> {
     source.file_name().filter(|_| source.to_string_lossy().rsplit(is_separator).next() != Some("."))
 }
@@ -88,7 +90,8 @@ fn print_first_entry(archive: &mut Pipe) -> io::Result<()> {
     }
 }
 
-/// Connects a session to `work`, which may block. Returns the results of the task's side and of this side.
+/// Connects a session to `work`, which may block. Returns the results of the task's side and of
+/// this side.
 async fn exchange<T: Send + 'static, E: Send + 'static>(
     agent: &Agent,
     task: &Task,
@@ -99,8 +102,8 @@ async fn exchange<T: Send + 'static, E: Send + 'static>(
     let (near, far) = tokio::io::duplex(CHUNK_BYTES);
     let local = tokio::task::spawn_blocking(|| {
         let mut pipe = Pipe(far);
-        // The task's side can still fail after its last byte, so keep the session open until its end. Reading from
-        // memory cannot fail.
+        // The task's side can still fail after its last byte, so keep the session open until its
+        // end. Reading from memory cannot fail.
         work(&mut pipe).inspect(|_| drop(io::copy(&mut pipe, &mut io::sink())))
     });
     let (from, to) = tokio::io::split(near);
@@ -125,7 +128,8 @@ fn unpack(archive: impl Read, directory: &Path) -> io::Result<PathBuf> {
     }
 }
 
-/// Skips links, which need a privilege and could point to a network share, and names with a special meaning.
+/// Skips links, which need a privilege and could point to a network share, and names with a special
+/// meaning.
 fn unpack_for_windows(mut archive: tar::Archive<impl Read>, directory: &Path) -> io::Result<()> {
     for entry in archive.entries()? {
         let mut entry = entry?;
@@ -143,7 +147,8 @@ fn unpack_for_windows(mut archive: tar::Archive<impl Read>, directory: &Path) ->
     Ok(())
 }
 
-/// Returns whether Windows takes `name` as an ordinary file, and not as a path, drive, data stream or device.
+/// Returns whether Windows takes `name` as an ordinary file, and not as a path, drive, data stream
+/// or device.
 fn is_windows_name(name: &str) -> bool {
     let stem = name.split('.').next().unwrap_or_default().trim_end().to_ascii_uppercase();
     let is_device = matches!(&*stem, "CON" | "CONIN$" | "CONOUT$" | "PRN" | "AUX" | "NUL")

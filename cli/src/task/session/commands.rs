@@ -65,7 +65,8 @@ pub(crate) struct AttachArguments {
     #[arg(short, long)]
     interactive: bool,
 
-    /// Has no effect, because the task decides whether there is a terminal. Users of kubectl type this flag.
+    /// Has no effect, because the task decides whether there is a terminal. Users of kubectl type
+    /// this flag.
     #[arg(short = 't', long = "tty", hide = true)]
     _tty: bool,
 }
@@ -125,7 +126,8 @@ async fn run_command(
 
 async fn run(console: Console, session: (SessionInput, SessionOutput)) -> Result<u8, Failure> {
     let mut interrupts = Interrupts::listen()?;
-    // Cancelling the console restores the terminal, which the default action of a signal would not do.
+    // Cancelling the console restores the terminal, which the default action of a signal would not
+    // do.
     let exited = tokio::select! {
         ended = console.run(session, platform::stdout()?, platform::stderr()?) => ended.map(|(exited, _raw_mode)| exited)?,
         signal = interrupts.next() => return Ok(128 + signal),

@@ -29,8 +29,8 @@ pub(crate) enum Console {
 }
 
 impl Console {
-    /// Runs a session until its command exits. Detaching counts as success. Also returns the terminal's raw mode, for a
-    /// caller that has more output to print.
+    /// Runs a session until its command exits. Detaching counts as success. Also returns the
+    /// terminal's raw mode, for a caller that has more output to print.
     pub(crate) async fn run(
         self,
         (input, mut output): (SessionInput, SessionOutput),
@@ -49,8 +49,8 @@ impl Console {
         let controls_terminal = has_terminal && self != Console::ReadOnly;
         let is_raw = controls_terminal && io::stdin().is_terminal();
         let raw_mode = is_raw.then(RawMode::enter).transpose().map_err(unusable)?;
-        // Each arm ends the session, so cancelling the other arms loses nothing. The order makes the window's size
-        // arrive before the first input.
+        // Each arm ends the session, so cancelling the other arms loses nothing. The order makes
+        // the window's size arrive before the first input.
         let exited = tokio::select! {
             biased;
             Err(error) = follow_window(&input), if controls_terminal => Err(unusable(error)),

@@ -1,4 +1,5 @@
-//! Packs a local file or directory. After a failure the archive is cut short, so the receiver cannot take it as complete.
+//! Packs a local file or directory. After a failure the archive is cut short, so the receiver
+//! cannot take it as complete.
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read, Write};
@@ -16,9 +17,11 @@ pub(super) struct PackError {
     pub(super) source: io::Error,
 }
 
-/// Writes an archive whose top-level entry is `name`. Follows a symbolic link only at `from` itself.
+/// Writes an archive whose top-level entry is `name`. Follows a symbolic link only at `from`
+/// itself.
 pub(super) fn pack(from: &Path, name: &Path, mut to: impl Write) -> Result<(), PackError> {
-    // Dropping the builder would append zeros, which would complete the current file and the archive.
+    // Dropping the builder would append zeros, which would complete the current file and the
+    // archive.
     let mut archive = ManuallyDrop::new(Builder::new(&mut to));
     archive.follow_symlinks(false);
     let root = from.canonicalize().map_err(unreadable(from))?;

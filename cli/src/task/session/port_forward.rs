@@ -14,7 +14,8 @@ use crate::output::failure::{Failure, warn};
 use crate::output::print_text;
 use crate::task::lookup::TaskArguments;
 
-/// Maximum number of open connections, each of which takes a process in the task. Further connections wait.
+/// Maximum number of open connections, each of which takes a process in the task. Further
+/// connections wait.
 const CONNECTIONS_MAX: usize = 64;
 
 #[derive(Debug, clap::Args)]
@@ -22,7 +23,8 @@ pub(crate) struct PortForwardArguments {
     #[command(flatten)]
     task: TaskArguments,
 
-    /// TCP port on this machine, and port in the task. 80 means 80:80, and :80 chooses a free local port.
+    /// TCP port on this machine, and port in the task. 80 means 80:80, and :80 chooses a free local
+    /// port.
     #[arg(value_name = "LOCAL:REMOTE", required = true, value_parser = parse_ports)]
     ports: Vec<(u16, NonZeroU16)>,
 
@@ -31,7 +33,8 @@ pub(crate) struct PortForwardArguments {
     address: IpAddr,
 }
 
-/// Forwards connections until the agent refuses a connection for good, for example because the task has ended.
+/// Forwards connections until the agent refuses a connection for good, for example because the task
+/// has ended.
 pub(crate) async fn port_forward(
     global: &Global,
     arguments: PortForwardArguments,

@@ -9,11 +9,13 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use crate::output::failure::{Failure, warn};
 
 pub(super) const CHUNK_BYTES: usize = 64 << 10;
-/// Size from which further parts of an error message are ignored. A task can make the message endless.
+/// Size from which further parts of an error message are ignored. A task can make the message
+/// endless.
 const MESSAGE_BYTES_MAX: usize = 8 << 10;
 
-/// Runs a session that transfers data, such as an archive, until its end. Its stderr is the reason of a failure, or
-/// else warnings. A local stream that fails ends the session without an error; the stream's other end knows the reason.
+/// Runs a session that transfers data, such as an archive, until its end. Its stderr is the reason
+/// of a failure, or else warnings. A local stream that fails ends the session without an error; the
+/// stream's other end knows the reason.
 pub(super) async fn transfer(
     (input, output): (SessionInput, SessionOutput),
     from: impl AsyncRead + Unpin,

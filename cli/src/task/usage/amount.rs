@@ -37,8 +37,8 @@ fn scaled(mut value: f64) -> (f64, usize) {
     (value, power)
 }
 
-/// Formats a value with one decimal place. Omits the decimal place if the unit is plain bytes (`power` is 0) or the
-/// value is 100 or more.
+/// Formats a value with one decimal place. Omits the decimal place if the unit is plain bytes
+/// (`power` is 0) or the value is 100 or more.
 fn digits(value: f64, power: usize) -> String {
     if power == 0 || value >= 100.0 { format!("{value:.0}") } else { format!("{value:.1}") }
 }

@@ -64,7 +64,8 @@ impl DenialJson {
                 Way::Listen => "listen",
             },
             protocol: Some(protocol),
-            // The agent does not record the address family when a task calls `listen` on an unbound socket.
+            // The agent does not record the address family when a task calls `listen` on an unbound
+            // socket.
             family: (denial.way() != Way::Listen).then_some(if denial.ipv6 {
                 "ipv6"
             } else {

@@ -28,7 +28,8 @@ pub(crate) struct Figures {
     cpus_limit: Option<f64>,
     cpu_user_seconds: Option<f64>,
     cpu_system_seconds: Option<f64>,
-    /// Fraction of CFS periods since the earlier measurement in which the task was throttled, 0 to 1.
+    /// Fraction of CFS periods since the earlier measurement in which the task was throttled, 0
+    /// to 1.
     throttled: Option<f64>,
     throttled_seconds: Option<f64>,
     mem_bytes: Option<u64>,
@@ -65,8 +66,9 @@ impl Figures {
         agent: &AgentRef,
     ) -> Self {
         let statistics = current.statistics.clone().unwrap_or_default();
-        // Rates are computed from two measurements of the same container. Ignore `before` if it is from an earlier
-        // container with the same task id, because the new container's counters started again at zero.
+        // Rates are computed from two measurements of the same container. Ignore `before` if it is
+        // from an earlier container with the same task id, because the new container's counters
+        // started again at zero.
         let earlier = before.filter(|before| before.container_id == current.container_id);
         let before = earlier.and_then(|before| before.statistics.as_ref());
         let elapsed = before.map(|before| statistics.timestamp - before.timestamp);
@@ -204,8 +206,8 @@ impl Figures {
 }
 
 impl Row for Figures {
-    /// Column headings of `mezzo top`. All columns except the last fit into 100 characters. The least important column
-    /// comes last, because a narrow terminal cuts it off.
+    /// Column headings of `mezzo top`. All columns except the last fit into 100 characters. The
+    /// least important column comes last, because a narrow terminal cuts it off.
     const HEADINGS: &'static [&'static str] = &[
         "TASK", "CPUS", "OF", "THROT", "RUNQ99", "MEMORY", "THR", "RX/s", "TX/s", "RD/s", "WR/s",
         "DENIED", "AGENT",

@@ -10,8 +10,8 @@ use serde::Serialize;
 use crate::task::usage::amount::{absent, bytes, short_bytes, short_duration};
 use crate::task::usage::figures::Figure;
 
-/// The JSON form of the counters. Totals count from the task's start. Rates cover the time since the earlier
-/// measurement, and are null at the first measurement.
+/// The JSON form of the counters. Totals count from the task's start. Rates cover the time since
+/// the earlier measurement, and are null at the first measurement.
 #[derive(Debug, Clone, Default, Serialize)]
 pub(crate) struct Kernel {
     net_in_bytes: Option<u64>,
@@ -27,11 +27,12 @@ pub(crate) struct Kernel {
     tcp_rtt_mean_us: Option<u64>,
     on_cpu_seconds: Option<f64>,
     run_queue_delay_seconds: Option<f64>,
-    /// Median and 99th percentile of the time that the task's threads waited for a CPU. Each value is the upper bound
-    /// of a histogram bucket; the bounds are 1.024 µs times a power of two.
+    /// Median and 99th percentile of the time that the task's threads waited for a CPU. Each value
+    /// is the upper bound of a histogram bucket; the bounds are 1.024 µs times a power of two.
     run_queue_delay_p50_ns: Option<u64>,
     run_queue_delay_p99_ns: Option<u64>,
-    /// The 99th percentile of the run-queue delay, counting only the time since the previous measurement.
+    /// The 99th percentile of the run-queue delay, counting only the time since the previous
+    /// measurement.
     latest_run_queue_delay_p99_ns: Option<u64>,
     voluntary_switches: Option<u64>,
     involuntary_switches: Option<u64>,
@@ -113,7 +114,8 @@ impl Kernel {
         }
     }
 
-    /// Returns the number of denied port and device accesses, or `None` if the agent controls neither ports nor devices.
+    /// Returns the number of denied port and device accesses, or `None` if the agent controls
+    /// neither ports nor devices.
     pub(crate) fn denials(&self) -> Option<u64> {
         match (self.port_denials, self.device_denials) {
             (None, None) => None,
@@ -131,8 +133,8 @@ impl Kernel {
             + self.block_written_bytes_per_second.unwrap_or_default()
     }
 
-    /// Returns the cells for `mezzo top`: the recent p99 run-queue delay, then bytes per second received, sent,
-    /// read and written.
+    /// Returns the cells for `mezzo top`: the recent p99 run-queue delay, then bytes per second
+    /// received, sent, read and written.
     pub(crate) fn cells(&self) -> [String; 5] {
         let rate = |rate: Option<f64>| rate.map_or_else(absent, short_bytes);
         [
@@ -172,7 +174,8 @@ impl Kernel {
             ),
         );
         for (name, packets) in &self.flows {
-            // Skip each combination of address family, protocol and direction that has had no packets.
+            // Skip each combination of address family, protocol and direction that has had no
+            // packets.
             let Some(flow) = name.strip_suffix("_packets").filter(|_| *packets > Some(0)) else {
                 continue;
             };
@@ -307,7 +310,8 @@ fn histogram_delta(current: &[DelayBucket], before: &[DelayBucket]) -> Option<Ve
     has_same_buckets.then(|| current.iter().zip(before).map(bucket).collect())
 }
 
-/// Returns the upper bound of the bucket that contains the quantile, or `None` for an empty histogram.
+/// Returns the upper bound of the bucket that contains the quantile, or `None` for an empty
+/// histogram.
 fn quantile_ns(buckets: &[DelayBucket], quantile: f64) -> Option<u64> {
     let total: u64 = buckets.iter().map(|bucket| bucket.count).sum();
     if total == 0 {

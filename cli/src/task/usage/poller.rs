@@ -11,7 +11,8 @@ use tokio::task::JoinSet;
 use crate::output::failure::Failure;
 use crate::task::usage::figures::{AgentRef, Figures};
 
-/// Maximum number of agents that are polled through the master, which would otherwise carry thousands of connections.
+/// Maximum number of agents that are polled through the master, which would otherwise carry
+/// thousands of connections.
 const RELAYED_AGENTS_MAX: usize = 128;
 /// Timeout after which an agent is left out of the current poll.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -41,7 +42,8 @@ pub(crate) struct Sample {
     pub(crate) unresponsive: Vec<String>,
     /// First error that an agent returned, if any.
     first_error: Option<String>,
-    /// Number of agents whose statistics are incomplete, because at least one of their eBPF features is off.
+    /// Number of agents whose statistics are incomplete, because at least one of their eBPF
+    /// features is off.
     pub(crate) incomplete_agents: usize,
     /// True from the second poll on, when rates are known.
     pub(crate) has_rates: bool,
@@ -94,8 +96,8 @@ impl Poller {
             return Err(Failure::new(format!("no agent {agent:?} is connected to the master"))
                 .hint("`mezzo agents` lists the agents and their states"));
         }
-        // Fail only if no agent answers the very first poll. Errors in later polls may be temporary: a restarted agent
-        // rejects all callers until it has registered.
+        // Fail only if no agent answers the very first poll. Errors in later polls may be
+        // temporary: a restarted agent rejects all callers until it has registered.
         if let (false, Some(error)) = (self.has_polled, &sample.first_error)
             && sample.unresponsive.len() == sample.agents
         {
@@ -133,8 +135,8 @@ impl Poller {
     }
 }
 
-/// Fetches an agent's task statistics over an existing `connection`. Without a connection, or if the call fails,
-/// reconnects.
+/// Fetches an agent's task statistics over an existing `connection`. Without a connection, or if
+/// the call fails, reconnects.
 async fn fetch_statistics(
     connection: Option<Agent>,
     master: &Master,

@@ -34,7 +34,8 @@ impl Screen {
     }
 }
 
-/// Renders at most `height` lines of `width` characters. The last line counts the rows that did not fit.
+/// Renders at most `height` lines of `width` characters. The last line counts the rows that did not
+/// fit.
 fn frame(heading: &str, table: &str, width: usize, height: usize) -> String {
     let lines = Vec::from_iter(std::iter::once(heading).chain([""]).chain(table.lines()));
     let lines_max = height.saturating_sub(1).max(4);

@@ -55,7 +55,8 @@ struct Report {
     figures: Figures,
     /// Most recent denials, oldest first.
     recent_denials: Vec<DenialJson>,
-    /// The eBPF features that are off on the task's agent. They explain why some values are null or estimated.
+    /// The eBPF features that are off on the task's agent. They explain why some values are null or
+    /// estimated.
     features_off: Vec<DisabledFeature>,
 }
 

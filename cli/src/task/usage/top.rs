@@ -53,8 +53,8 @@ pub(crate) async fn top(global: &Global, arguments: &TopArguments) -> Result<(),
     let mut remaining = arguments.count;
     loop {
         let mut sample = tokio::select! {
-            // Both arms are cancel-safe. An interrupt cancels the poll, which is harmless because the command then
-            // exits.
+            // Both arms are cancel-safe. An interrupt cancels the poll, which is harmless because
+            // the command then exits.
             sample = poller.poll(&master, arguments.agent.as_deref()) => sample?,
             _ = interrupts.next() => return Ok(()),
         };

@@ -1,5 +1,5 @@
-//! A fake master and agent that speak the real protocol but start no processes. A task simulates its command:
-//! `exit N`, `signal N` or `sleep` (until it is killed).
+//! A fake master and agent that speak the real protocol but start no processes. A task simulates
+//! its command: `exit N`, `signal N` or `sleep` (until it is killed).
 
 use std::collections::HashMap;
 use std::pin::Pin;

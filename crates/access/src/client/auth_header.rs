@@ -125,7 +125,8 @@ mod tests {
         assert_eq!(header(), "Bearer first");
         std::fs::write(&file, "second\n").expect("written");
         assert_eq!(header(), "Bearer second");
-        // Simulate a token file that is briefly empty while it is rewritten. The previous token must stay in use.
+        // Simulate a token file that is briefly empty while it is rewritten. The previous token
+        // must stay in use.
         std::fs::write(&file, "").expect("written");
         assert_eq!(header(), "Bearer second");
     }

@@ -12,7 +12,8 @@ use crate::local::secret_file::{self, CredentialError, SecretFileError};
 
 const EXAMPLE: &str = r#"{"principal": "ops", "secret": "…"}"#;
 
-/// Maximum size of a principal and its secret together. It limits the work that a wrong credential causes.
+/// Maximum size of a principal and its secret together. It limits the work that a wrong credential
+/// causes.
 const CREDENTIAL_BYTES_MAX: usize = 4096;
 
 /// A principal and its secret.
@@ -30,8 +31,8 @@ impl fmt::Debug for Credential {
 }
 
 impl Credential {
-    /// Creates a credential. The principal must not contain a colon, which separates it from the secret on the
-    /// wire.
+    /// Creates a credential. The principal must not contain a colon, which separates it from the
+    /// secret on the wire.
     pub fn new(principal: impl Into<String>, secret: impl Into<String>) -> Self {
         Self { principal: principal.into(), secret: secret.into() }
     }

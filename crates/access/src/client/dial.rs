@@ -1,8 +1,9 @@
 //! TCP connections to servers whose names resolve to several addresses.
 //!
-//! `localhost`, for example, is both `::1` and 127.0.0.1. The server may listen on only one address, while another
-//! user's program accepts connections on the other and never responds. With a fixed order, every retry could reach that
-//! program. Each attempt therefore starts at a random address.
+//! `localhost`, for example, is both `::1` and 127.0.0.1. The server may listen on only one
+//! address, while another user's program accepts connections on the other and never responds. With
+//! a fixed order, every retry could reach that program. Each attempt therefore starts at a random
+//! address.
 
 use std::hash::{BuildHasher, RandomState};
 use std::io;
@@ -15,8 +16,8 @@ use tokio::time::timeout;
 use crate::client::identity::PlaintextPolicy;
 use crate::local::local_server;
 
-/// Time to wait for a connection to one of a host's addresses before trying the next address. The last address has no
-/// such limit. Browsers use a similarly short delay (Happy Eyeballs, RFC 8305).
+/// Time to wait for a connection to one of a host's addresses before trying the next address. The
+/// last address has no such limit. Browsers use a similarly short delay (Happy Eyeballs, RFC 8305).
 const ADDRESS_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Connects to the first address of `host:port` that accepts the connection.
@@ -35,8 +36,8 @@ pub(crate) async fn dial_with_policy(
 ) -> io::Result<TcpStream> {
     let mut addresses: Vec<SocketAddr> = lookup_host(server).await?.collect();
     if addresses.len() > 1 {
-        // Choose a random first address. Each `RandomState` has a different seed, so its hash serves as a random
-        // number.
+        // Choose a random first address. Each `RandomState` has a different seed, so its hash
+        // serves as a random number.
         let first = RandomState::new().hash_one(()) as usize % addresses.len();
         addresses.rotate_left(first);
     }
@@ -94,7 +95,8 @@ mod tests {
         let port = server.local_addr().expect("an address").port();
         let name = format!("localhost:{port}");
         if lookup_host(&name).await.expect("localhost should resolve").count() == 1 {
-            // `localhost` has only an IPv4 address on this machine, so the choice between addresses cannot be tested.
+            // `localhost` has only an IPv4 address on this machine, so the choice between addresses
+            // cannot be tested.
             dial(&name).await.expect("connects");
             return;
         }

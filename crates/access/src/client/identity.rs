@@ -27,7 +27,8 @@ pub const MASTER_NAME: &str = "master.mezzo";
 /// Authentication and TLS flags, shared by all programs.
 #[derive(Debug, Clone, Default, PartialEq, Eq, clap::Args)]
 pub struct IdentityFlags {
-    /// File with the credential for authenticating to masters: {"principal": "...", "secret": "..."}.
+    /// File with the credential for authenticating to masters: {"principal": "...", "secret":
+    /// "..."}.
     #[arg(long, value_name = "FILE", global = true, env = "MEZZO_CREDENTIAL")]
     pub credential: Option<PathBuf>,
 
@@ -41,11 +42,13 @@ pub struct IdentityFlags {
     )]
     pub token: Option<PathBuf>,
 
-    /// File with the trusted CA certificates (PEM). Enables TLS for all connections to and between masters.
+    /// File with the trusted CA certificates (PEM). Enables TLS for all connections to and between
+    /// masters.
     #[arg(long, alias = "tls_ca", value_name = "FILE", global = true, env = "MEZZO_TLS_CA")]
     pub tls_ca: Option<PathBuf>,
 
-    /// File with the TLS certificate and its intermediate CAs (PEM). Required on masters that use TLS.
+    /// File with the TLS certificate and its intermediate CAs (PEM). Required on masters that use
+    /// TLS.
     #[arg(long, alias = "tls_cert", value_name = "FILE", global = true, env = "MEZZO_TLS_CERT")]
     pub tls_cert: Option<PathBuf>,
 
@@ -53,8 +56,8 @@ pub struct IdentityFlags {
     #[arg(long, alias = "tls_key", value_name = "FILE", global = true, env = "MEZZO_TLS_KEY")]
     pub tls_key: Option<PathBuf>,
 
-    /// Name that a master's certificate must contain, "master.mezzo" by default. Prevents agents and frameworks
-    /// with a certificate from the same CA from impersonating a master.
+    /// Name that a master's certificate must contain, "master.mezzo" by default. Prevents agents
+    /// and frameworks with a certificate from the same CA from impersonating a master.
     #[arg(
         long,
         alias = "tls_master_name",
@@ -88,12 +91,13 @@ impl IdentityFlags {
     }
 }
 
-/// The kind of server that a client connects to. The kind determines which name the server's certificate must
-/// contain.
+/// The kind of server that a client connects to. The kind determines which name the server's
+/// certificate must contain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ServerKind {
-    /// A master. Its certificate must contain the name that all masters share. The master's address is not checked,
-    /// because the address may come from an untrusted source: ZooKeeper, DNS or another master.
+    /// A master. Its certificate must contain the name that all masters share. The master's address
+    /// is not checked, because the address may come from an untrusted source: ZooKeeper, DNS or
+    /// another master.
     Master,
     /// An agent. Its certificate must contain the host that the client connects to.
     Agent,
@@ -123,7 +127,8 @@ pub enum IdentityError {
     Tls(#[from] TlsError),
 }
 
-/// The credential, token and TLS settings of a process. The default is anonymous and unencrypted. Cheap to clone.
+/// The credential, token and TLS settings of a process. The default is anonymous and unencrypted.
+/// Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct Identity {
     auth_header: AuthHeader,
@@ -174,7 +179,8 @@ impl Identity {
         Self { auth_header, ..self.clone() }
     }
 
-    /// Returns an identity that trusts the same CAs, but presents no credential, token or client certificate.
+    /// Returns an identity that trusts the same CAs, but presents no credential, token or client
+    /// certificate.
     pub fn anonymous(&self) -> Self {
         let tls = self.tls.as_ref().map(Tls::anonymous);
         Self { auth_header: AuthHeader::default(), tls, allows_plaintext: self.allows_plaintext }
@@ -196,7 +202,8 @@ impl Identity {
         self.tls.as_ref()
     }
 
-    /// Returns the users and revocations that apply to the connections of this identity and of its clones.
+    /// Returns the users and revocations that apply to the connections of this identity and of its
+    /// clones.
     pub fn roster(&self) -> CurrentRoster {
         self.tls.as_ref().map(Tls::roster).cloned().unwrap_or_default()
     }
@@ -221,8 +228,9 @@ impl Identity {
         }
     }
 
-    /// Returns the endpoint for connection attempt number `attempt`, counted from 0. If plaintext is allowed,
-    /// every second attempt is unencrypted, because the server may not have certificates yet.
+    /// Returns the endpoint for connection attempt number `attempt`, counted from 0. If plaintext
+    /// is allowed, every second attempt is unencrypted, because the server may not have
+    /// certificates yet.
     ///
     /// # Errors
     /// See [`endpoint`](Self::endpoint).
@@ -238,9 +246,9 @@ impl Identity {
         }
     }
 
-    /// Connects to `endpoint`. Sends a credential unencrypted to a local server only if a trusted user runs that
-    /// server. The user is checked on every reconnect; [`is_untrusted_peer`](crate::is_untrusted_peer) recognises the
-    /// error of a failed check.
+    /// Connects to `endpoint`. Sends a credential unencrypted to a local server only if a trusted
+    /// user runs that server. The user is checked on every reconnect;
+    /// [`is_untrusted_peer`](crate::is_untrusted_peer) recognises the error of a failed check.
     ///
     /// # Errors
     /// The server is unreachable or not trusted.
@@ -271,8 +279,8 @@ impl Identity {
         start_http1(self.secure(server, address, stream).await?).await
     }
 
-    /// Like [`http1`](Self::http1), but checks the owner of a local server even if this identity has no credential,
-    /// because forwarded requests carry their own secrets.
+    /// Like [`http1`](Self::http1), but checks the owner of a local server even if this identity
+    /// has no credential, because forwarded requests carry their own secrets.
     ///
     /// # Errors
     /// See [`secure`](Self::secure).
@@ -289,8 +297,8 @@ impl Identity {
         start_http1(stream).await
     }
 
-    /// Prepares an HTTP/1.1 connection to `host:port` for sending credentials: performs the TLS handshake, or
-    /// checks the owner of a local server.
+    /// Prepares an HTTP/1.1 connection to `host:port` for sending credentials: performs the TLS
+    /// handshake, or checks the owner of a local server.
     ///
     /// # Errors
     /// The handshake fails, or the server is not trusted (see [`connect`](Self::connect)).
@@ -310,12 +318,14 @@ impl Identity {
     }
 }
 
-/// Connects a master to another master. Like [`Identity::connect`], but a local server must belong to a trusted
-/// user even if no credential is sent, because masters exchange the whole cluster state. The owner of a remote
-/// server cannot be checked, so unencrypted remote connections require `trusts_network`.
+/// Connects a master to another master. Like [`Identity::connect`], but a local server must belong
+/// to a trusted user even if no credential is sent, because masters exchange the whole cluster
+/// state. The owner of a remote server cannot be checked, so unencrypted remote connections require
+/// `trusts_network`.
 ///
 /// # Errors
-/// See [`Identity::connect`]. The cause of a refusal is an [`io::Error`] of the kind `PermissionDenied`.
+/// See [`Identity::connect`]. The cause of a refusal is an [`io::Error`] of the kind
+/// `PermissionDenied`.
 pub async fn connect_to_peer(
     endpoint: Endpoint,
     trusts_network: bool,
@@ -328,14 +338,17 @@ pub async fn connect_to_peer(
     connect(endpoint, policy).await
 }
 
-/// Decides which servers a client refuses on an unencrypted connection, so that they do not receive its secrets.
+/// Decides which servers a client refuses on an unencrypted connection, so that they do not receive
+/// its secrets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PlaintextPolicy {
-    /// Connect to any server. No check is needed, because the client sends no secrets or the connection is encrypted.
+    /// Connect to any server. No check is needed, because the client sends no secrets or the
+    /// connection is encrypted.
     AnyServer,
     /// Refuse servers on this machine that an untrusted user runs.
     TrustedIfLocal,
-    /// Refuse servers on this machine that an untrusted user runs, and all servers on other machines.
+    /// Refuse servers on this machine that an untrusted user runs, and all servers on other
+    /// machines.
     TrustedLocalOnly,
 }
 

@@ -6,7 +6,8 @@ use mezzo_authorization::Action;
 
 use crate::ServerKind;
 
-/// The names and permissions of a built-in scheduler. Displays as a phrase, such as `app scheduler`.
+/// The names and permissions of a built-in scheduler. Displays as a phrase, such as
+/// `app scheduler`.
 #[derive(Debug, PartialEq, Eq)]
 pub struct SchedulerKind {
     /// Default name of the framework, and the principal of its certificate.
@@ -45,7 +46,8 @@ impl SchedulerKind {
         ],
     };
 
-    /// Returns the permissions that a caller needs for a role before a scheduler runs the caller's tasks in that role.
+    /// Returns the permissions that a caller needs for a role before a scheduler runs the caller's
+    /// tasks in that role.
     pub fn role_actions(has_volumes: bool) -> &'static [Action] {
         if has_volumes {
             &[Action::RegisterFrameworks, Action::ReserveResources, Action::CreateVolumes]
@@ -54,8 +56,8 @@ impl SchedulerKind {
         }
     }
 
-    /// Returns the permissions that the scheduler checks. A scheduler without ACLs serves a relayed request only if
-    /// the caller has these permissions for all objects.
+    /// Returns the permissions that the scheduler checks. A scheduler without ACLs serves a relayed
+    /// request only if the caller has these permissions for all objects.
     pub fn actions(&self) -> Vec<Action> {
         let shared = [Action::RunTasks, Action::ResizeVolumes, Action::ViewFrameworks];
         [self.api_actions, &shared, Self::role_actions(true)].concat()

@@ -1,8 +1,8 @@
 //! Decides whether an IP address belongs to this machine.
 //!
-//! The usual tests are unreliable. `bind` accepts every address if `net.ipv4.ip_nonlocal_bind` is set. `connect` does
-//! not choose a secondary address as its source, and needs an ephemeral port, which a task can deny to it. Netlink is not
-//! available to the packaged master.
+//! The usual tests are unreliable. `bind` accepts every address if `net.ipv4.ip_nonlocal_bind` is
+//! set. `connect` does not choose a secondary address as its source, and needs an ephemeral port,
+//! which a task can deny to it. Netlink is not available to the packaged master.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::{fs, io};
@@ -13,7 +13,8 @@ use socket2::{Domain, Socket, Type};
 const RTF_ANYCAST: u128 = 0x0010_0000;
 const RTF_LOCAL: u128 = 0x8000_0000;
 
-/// Returns whether `ip` is an address of this machine, more precisely of the calling thread's network namespace.
+/// Returns whether `ip` is an address of this machine, more precisely of the calling thread's
+/// network namespace.
 ///
 /// # Errors
 /// The process has no free file descriptor, or `/proc` cannot be read.
@@ -26,7 +27,8 @@ pub fn is_local_address(ip: IpAddr) -> io::Result<bool> {
 }
 
 fn is_local_v4(ip: Ipv4Addr) -> io::Result<bool> {
-    // To select a multicast interface by address, the kernel looks the address up in its table of local routes.
+    // To select a multicast interface by address, the kernel looks the address up in its table of
+    // local routes.
     match Socket::new(Domain::IPV4, Type::DGRAM, None)?.set_multicast_if_v4(&ip) {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => Ok(false),
@@ -35,7 +37,8 @@ fn is_local_v4(ip: Ipv4Addr) -> io::Result<bool> {
 }
 
 fn is_local_v6(ip: Ipv6Addr) -> io::Result<bool> {
-    // The list of addresses, `if_inet6`, lacks anycast addresses and prefixes that are routed to this machine.
+    // The list of addresses, `if_inet6`, lacks anycast addresses and prefixes that are routed to
+    // this machine.
     let routes = match fs::read("/proc/thread-self/net/ipv6_route") {
         Ok(routes) => routes,
         // The table is missing if the kernel has no IPv6.
@@ -47,9 +50,11 @@ fn is_local_v6(ip: Ipv6Addr) -> io::Result<bool> {
         .any(|route| delivers_locally(route, ip) == Some(true)))
 }
 
-/// Returns whether a line of `ipv6_route` delivers `ip` to this machine, or `None` if the line is malformed.
+/// Returns whether a line of `ipv6_route` delivers `ip` to this machine, or `None` if the line is
+/// malformed.
 fn delivers_locally(route: &str, ip: Ipv6Addr) -> Option<bool> {
-    // The columns are hexadecimal: prefix, its length, source, its length, next hop, metric, two counters, flags.
+    // The columns are hexadecimal: prefix, its length, source, its length, next hop, metric, two
+    // counters, flags.
     let mut columns =
         route.split_ascii_whitespace().map(|column| u128::from_str_radix(column, 16).ok());
     let (prefix, length, flags) = (columns.next()??, columns.next()??, columns.nth(6)??);
@@ -68,8 +73,8 @@ pub(crate) mod tests {
 
     use super::*;
 
-    /// Runs `test` in a new network namespace with the addresses `192.0.2.1`, `192.0.2.2`, `2001:db8::1` and
-    /// `2001:db8::2`.
+    /// Runs `test` in a new network namespace with the addresses `192.0.2.1`, `192.0.2.2`,
+    /// `2001:db8::1` and `2001:db8::2`.
     pub(crate) fn with_secondary_addresses(test: impl FnOnce() + Send + 'static) {
         const SETUP: &str = "ip link set lo up
             ip address add 192.0.2.1/24 dev lo

@@ -1,8 +1,8 @@
 //! Protects credentials from programs that have taken the port of a local server.
 //!
-//! While a master restarts, a task or another local user can bind its port. Without TLS a client cannot
-//! distinguish such a program from the master, and would send it a secret or token. The client therefore first
-//! checks which user runs the server.
+//! While a master restarts, a task or another local user can bind its port. Without TLS a client
+//! cannot distinguish such a program from the master, and would send it a secret or token. The
+//! client therefore first checks which user runs the server.
 
 use std::error::Error;
 use std::io;
@@ -15,16 +15,17 @@ use tokio::net::TcpStream;
 
 use crate::local::socket_owner::{SocketAddresses, SocketOwner, TrustedUsers};
 
-/// Environment variable that names the Unix user that runs the master. Clients and agents trust a local server that
-/// runs as this user.
+/// Environment variable that names the Unix user that runs the master. Clients and agents trust a
+/// local server that runs as this user.
 const MASTER_USER: &str = "MEZZO_MASTER_USER";
 
-/// The user that runs the master when Mezzo is installed from its OS package. Clients trust this user by default. That
-/// is safe, because agents installed from the package never run tasks as this user.
+/// The user that runs the master when Mezzo is installed from its OS package. Clients trust this
+/// user by default. That is safe, because agents installed from the package never run tasks as this
+/// user.
 const PACKAGED_USER: &str = "mezzo";
 
-/// Time to wait for a local server to call `accept`. Until then, the kernel does not show which user owns the server's
-/// end of the connection.
+/// Time to wait for a local server to call `accept`. Until then, the kernel does not show which
+/// user owns the server's end of the connection.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A local server runs as an untrusted user, so no credential is sent to it.

@@ -1,5 +1,5 @@
-//! Replaces `local_server` on systems other than Linux. They do not report the owner of a socket, and run no daemon
-//! whose port a task could take.
+//! Replaces `local_server` on systems other than Linux. They do not report the owner of a socket,
+//! and run no daemon whose port a task could take.
 
 use std::error::Error;
 use std::io;

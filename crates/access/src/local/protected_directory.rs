@@ -33,11 +33,13 @@ pub enum DirectoryError {
     WorldWritable(PathBuf),
 }
 
-/// Creates the directory `path` with `create`, and returns its canonical path. Logs a warning if the directory or a
-/// parent is group-writable, or if a parent belongs to another non-root user, as a home directory does.
+/// Creates the directory `path` with `create`, and returns its canonical path. Logs a warning if
+/// the directory or a parent is group-writable, or if a parent belongs to another non-root user, as
+/// a home directory does.
 ///
 /// # Errors
-/// The directory cannot be created, belongs to another user, or could be changed or replaced by any local user.
+/// The directory cannot be created, belongs to another user, or could be changed or replaced by any
+/// local user.
 pub fn protected_directory(
     path: &Path,
     create: impl FnOnce(&Path) -> io::Result<()>,
@@ -53,8 +55,9 @@ pub fn protected_directory(
     Ok(path.canonicalize()?)
 }
 
-/// Creates and checks a directory like [`protected_directory`], but logs no warning. Instead, returns the path to warn
-/// about: the directory or one of its parents, if a group or another user may write to it.
+/// Creates and checks a directory like [`protected_directory`], but logs no warning. Instead,
+/// returns the path to warn about: the directory or one of its parents, if a group or another user
+/// may write to it.
 ///
 /// # Errors
 /// Fails in the same cases as [`protected_directory`].
@@ -63,7 +66,8 @@ pub fn create_and_check(
     create: impl FnOnce(&Path) -> io::Result<()>,
 ) -> Result<Option<PathBuf>, DirectoryError> {
     let user = geteuid().as_raw();
-    // Check the existing part of the path first, so that nothing is created behind another user's symbolic link.
+    // Check the existing part of the path first, so that nothing is created behind another user's
+    // symbolic link.
     match check(path, user) {
         Err(DirectoryError::Io(error)) if error.kind() == io::ErrorKind::NotFound => {}
         checked => drop(checked?),
@@ -72,7 +76,8 @@ pub fn create_and_check(
     check(path, user)
 }
 
-/// Creates a directory and its missing parents. Only the owner may write to them, regardless of the umask.
+/// Creates a directory and its missing parents. Only the owner may write to them, regardless of the
+/// umask.
 ///
 /// # Errors
 /// A directory cannot be created.
@@ -80,8 +85,9 @@ pub fn create_owner_writable(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o755).create(path)
 }
 
-/// Checks every directory and symbolic link that leads to `path`, for a daemon that runs as `user`. Returns the first
-/// directory that deserves a warning: it is group-writable, or belongs to neither root nor `user`.
+/// Checks every directory and symbolic link that leads to `path`, for a daemon that runs as `user`.
+/// Returns the first directory that deserves a warning: it is group-writable, or belongs to neither
+/// root nor `user`.
 fn check(path: &Path, user: u32) -> Result<Option<PathBuf>, DirectoryError> {
     let is_foreign = |metadata: &Metadata| ![0, user].contains(&metadata.uid());
     let owner_error = |path: &Path, metadata: &Metadata| DirectoryError::Owner {
@@ -93,15 +99,16 @@ fn check(path: &Path, user: u32) -> Result<Option<PathBuf>, DirectoryError> {
     let mut paths = vec![std::path::absolute(path)?];
     let mut links = 0;
     while let Some(next) = paths.pop() {
-        // Check the path from the root down. An entry's check is valid only if its parents have passed, because a user
-        // who controls a parent can replace the entry.
+        // Check the path from the root down. An entry's check is valid only if its parents have
+        // passed, because a user who controls a parent can replace the entry.
         let mut entry = PathBuf::new();
         for component in next.components() {
             let parent = entry.clone();
             entry.push(component);
             let metadata = fs::symlink_metadata(&entry)?;
-            // Reject another user's entry in a world-writable directory such as `/tmp`, where any user can claim a
-            // name. Elsewhere, as in `/home`, root assigns the names, so such an entry only causes a warning.
+            // Reject another user's entry in a world-writable directory such as `/tmp`, where any
+            // user can claim a name. Elsewhere, as in `/home`, root assigns the names, so such an
+            // entry only causes a warning.
             if is_foreign(&metadata) && is_world_writable(&parent) {
                 return Err(owner_error(&entry, &metadata));
             }
@@ -113,7 +120,8 @@ fn check(path: &Path, user: u32) -> Result<Option<PathBuf>, DirectoryError> {
                 paths.push(parent.join(fs::read_link(&entry)?));
                 continue;
             }
-            // In a sticky directory, users can add entries but cannot replace the entries of other users.
+            // In a sticky directory, users can add entries but cannot replace the entries of other
+            // users.
             let mode = if metadata.mode() & STICKY == 0 { metadata.mode() } else { 0 };
             if metadata.is_dir() && mode & WORLD_WRITABLE != 0 {
                 return Err(DirectoryError::WorldWritable(entry));
@@ -130,7 +138,8 @@ fn check(path: &Path, user: u32) -> Result<Option<PathBuf>, DirectoryError> {
     if is_foreign(&metadata) {
         return Err(owner_error(path, &metadata));
     }
-    // Reject a world-writable `path` even if it is sticky, because users could add files that the daemon reads.
+    // Reject a world-writable `path` even if it is sticky, because users could add files that the
+    // daemon reads.
     if is_world_writable(path) {
         return Err(DirectoryError::WorldWritable(path.to_owned()));
     }

@@ -97,7 +97,8 @@ fn is_shared(_: &Path) -> bool {
     false
 }
 
-/// Reads a JSON file; errors show `example` as the expected format. Accepts `file:///path`, as Mesos does.
+/// Reads a JSON file; errors show `example` as the expected format. Accepts `file:///path`, as
+/// Mesos does.
 pub(crate) fn read<T: DeserializeOwned>(
     path: &Path,
     example: &'static str,

@@ -1,11 +1,12 @@
 //! Finds the user that owns the other end of a local TCP connection.
 //!
-//! Without certificates or credentials, only the port number identifies a daemon, and a task can bind any free
-//! port. However, `/proc/net/tcp` lists the owner of each socket.
+//! Without certificates or credentials, only the port number identifies a daemon, and a task can
+//! bind any free port. However, `/proc/net/tcp` lists the owner of each socket.
 //!
-//! Connections that are closed or not yet accepted are listed with user 0 and inode 0, so a socket counts as
-//! owned only if it has an inode. A socket that is not listed at all may still be local: with SYN cookies, a server can
-//! keep its end of a connection out of the table until the client has looked.
+//! Connections that are closed or not yet accepted are listed with user 0 and inode 0, so a socket
+//! counts as owned only if it has an inode. A socket that is not listed at all may still be local:
+//! with SYN cookies, a server can keep its end of a connection out of the table until the client
+//! has looked.
 
 use std::io;
 use std::net::SocketAddr;
@@ -19,7 +20,8 @@ use tokio::time::{Instant, sleep};
 use crate::local::local_address::is_local_address;
 use crate::local::socket_table;
 
-/// Initial delay between checks while the server has not accepted the connection. Doubles after each check.
+/// Initial delay between checks while the server has not accepted the connection. Doubles after
+/// each check.
 const INITIAL_DELAY: Duration = Duration::from_millis(1);
 
 /// Addresses of both ends of a connection.
@@ -27,7 +29,8 @@ const INITIAL_DELAY: Duration = Duration::from_millis(1);
 pub struct SocketAddresses {
     pub local: SocketAddr,
     pub peer: SocketAddr,
-    /// The inode of this end's socket. It tells this connection from a later one with the same addresses.
+    /// The inode of this end's socket. It tells this connection from a later one with the same
+    /// addresses.
     inode: u64,
 }
 
@@ -38,8 +41,8 @@ pub enum SocketOwner {
     User(u32),
     /// The other end is on another machine.
     Remote,
-    /// The other end is on this machine, but no process owns the socket: the connection was never accepted, or is
-    /// closed.
+    /// The other end is on this machine, but no process owns the socket: the connection was never
+    /// accepted, or is closed.
     Unowned,
 }
 
@@ -83,8 +86,8 @@ impl SocketAddresses {
         }
     }
 
-    /// Finds the user that owns the server's end of `stream`. Waits up to `max_wait` for the server to accept the
-    /// connection.
+    /// Finds the user that owns the server's end of `stream`. Waits up to `max_wait` for the server
+    /// to accept the connection.
     ///
     /// # Errors
     /// The server has closed the connection, or `/proc/net/tcp` cannot be read.
@@ -92,8 +95,8 @@ impl SocketAddresses {
         let closed = async {
             match stream.peek(&mut [0]).await {
                 Ok(0) => io::ErrorKind::ConnectionReset.into(),
-                // The server has sent data, so the connection is open. Never finish, so that `peer_owner` wins the
-                // `select!` below.
+                // The server has sent data, so the connection is open. Never finish, so that
+                // `peer_owner` wins the `select!` below.
                 Ok(_) => std::future::pending().await,
                 Err(error) => error,
             }
@@ -115,16 +118,18 @@ impl SocketAddresses {
             return Ok(SocketOwner::Unowned);
         }
         match kind {
-            // The kernel itself accepts the connections of some protocols, such as SMC, so that they seem to belong to
-            // root. The listening socket shows the real user. Do not wait for one: it could be another program's.
+            // The kernel itself accepts the connections of some protocols, such as SMC, so that
+            // they seem to belong to root. The listening socket shows the real user. Do not wait
+            // for one: it could be another program's.
             Peer::Server if socket.user == 0 => {
                 socket.listener.map(SocketOwner::User).ok_or_else(|| {
                     io::Error::other(format!("the server at {} no longer listens", self.peer))
                 })
             }
             Peer::Server => Ok(SocketOwner::User(socket.user)),
-            // A client can reset its connection and then make a trusted program connect from the same port. Check
-            // afterwards that the socket that was found still belongs to this connection.
+            // A client can reset its connection and then make a trusted program connect from the
+            // same port. Check afterwards that the socket that was found still belongs to this
+            // connection.
             Peer::Client => Ok(match socket_table::find(self.local, self.peer)? {
                 Some(local_socket) if local_socket.inode == self.inode => {
                     SocketOwner::User(socket.user)
@@ -135,8 +140,8 @@ impl SocketAddresses {
     }
 }
 
-/// Local users that are trusted without certificates or credentials: root, the user of this process, and
-/// optionally a user named by the operator.
+/// Local users that are trusted without certificates or credentials: root, the user of this
+/// process, and optionally a user named by the operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TrustedUsers {
     own_uid: u32,
@@ -161,8 +166,8 @@ mod tests {
     use super::*;
     use crate::local::local_address::tests::with_secondary_addresses;
 
-    /// Opens a connection, and returns the owner of the server's socket as the client sees it before and after the
-    /// server calls `accept`.
+    /// Opens a connection, and returns the owner of the server's socket as the client sees it
+    /// before and after the server calls `accept`.
     async fn owners_around_accept(listen: &str, dial: &str) -> (SocketOwner, SocketOwner) {
         let listener = TcpListener::bind((listen, 0)).await.expect("listens");
         let port = listener.local_addr().expect("an address").port();
@@ -181,7 +186,8 @@ mod tests {
     async fn finds_the_user_of_an_accepted_connection() {
         let current_user = SocketOwner::User(geteuid().as_raw());
         for (listen, dial) in [("127.0.0.1", "127.0.0.1"), ("::1", "::1"), ("::", "127.0.0.1")] {
-            // Until the server accepts the connection, the kernel lists the server's socket with user 0 and no inode.
+            // Until the server accepts the connection, the kernel lists the server's socket with
+            // user 0 and no inode.
             assert_eq!(
                 owners_around_accept(listen, dial).await,
                 (SocketOwner::Unowned, current_user),
@@ -190,8 +196,8 @@ mod tests {
         }
     }
 
-    /// The attack: a user listens with `AF_SMC`, and the kernel accepts the TCP connections as root. Not every kernel has
-    /// SMC, so this test accepts them as root itself.
+    /// The attack: a user listens with `AF_SMC`, and the kernel accepts the TCP connections as
+    /// root. Not every kernel has SMC, so this test accepts them as root itself.
     #[tokio::test]
     async fn connection_that_root_accepted_belongs_to_the_listening_user() {
         for (listen, dial) in
@@ -207,7 +213,8 @@ mod tests {
         }
     }
 
-    /// The attack: as above, but the user stops listening, so that the real master can listen while the client waits.
+    /// The attack: as above, but the user stops listening, so that the real master can listen while
+    /// the client waits.
     #[tokio::test]
     async fn fails_at_once_if_a_server_of_root_no_longer_listens() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -218,8 +225,8 @@ mod tests {
         assert!(owner.unwrap_err().to_string().contains("no longer listens"));
     }
 
-    /// The attack: a task sends a request and resets its connection. The agent then connects from the same port, for
-    /// example for the task's health check.
+    /// The attack: a task sends a request and resets its connection. The agent then connects from
+    /// the same port, for example for the task's health check.
     #[tokio::test]
     async fn later_connection_from_the_same_port_is_not_the_client() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -249,8 +256,9 @@ mod tests {
         assert_eq!(addresses.find_owner(Peer::Client).expect("reads"), SocketOwner::Unowned);
     }
 
-    /// The attack: a local program uses a secondary address, and keeps its socket out of the kernel's table while it is
-    /// being checked. It then passed as a program on another machine, which is not checked at all.
+    /// The attack: a local program uses a secondary address, and keeps its socket out of the
+    /// kernel's table while it is being checked. It then passed as a program on another machine,
+    /// which is not checked at all.
     #[test]
     fn hidden_socket_on_a_secondary_address_is_not_remote() {
         with_secondary_addresses(|| {
@@ -275,8 +283,9 @@ mod tests {
         });
     }
 
-    /// Regression test: a master connected to a local server that exited before accepting. The master then waited four
-    /// seconds to learn which user owned the server's socket, instead of failing at once.
+    /// Regression test: a master connected to a local server that exited before accepting. The
+    /// master then waited four seconds to learn which user owned the server's socket, instead of
+    /// failing at once.
     #[tokio::test]
     async fn stops_waiting_when_server_exits() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("listens");

@@ -18,7 +18,8 @@ pub(crate) struct Socket {
     /// Zero if no process owns the socket, because the connection is closed or not yet accepted.
     pub(crate) inode: u64,
     pub(crate) is_connecting: bool,
-    /// The owner of the socket that listens at this socket's address. Root counts only if no other user listens there.
+    /// The owner of the socket that listens at this socket's address. Root counts only if no other
+    /// user listens there.
     pub(crate) listener: Option<u32>,
 }
 

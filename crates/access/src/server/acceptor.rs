@@ -35,12 +35,14 @@ pub enum Plaintext {
     Rejected,
     /// Allowed for callers on this machine, whose traffic never reaches the network.
     LocalOnly,
-    /// Allowed only for the one-way requests of Mesos' v0 protocol. The HTTP server refuses all other requests.
+    /// Allowed only for the one-way requests of Mesos' v0 protocol. The HTTP server refuses all
+    /// other requests.
     OneWayOnly,
     Allowed,
 }
 
-/// The identity that a client's certificate proves. The default stands for a client without a certificate.
+/// The identity that a client's certificate proves. The default stands for a client without a
+/// certificate.
 #[derive(Debug, Clone, Default)]
 pub struct CertificateIdentity {
     /// The certificate's common name.
@@ -48,8 +50,8 @@ pub struct CertificateIdentity {
     pub master: Option<MasterCertificate>,
 }
 
-/// Marks a client whose certificate contains the masters' DNS name. The server stores this marker in each
-/// request's extensions.
+/// Marks a client whose certificate contains the masters' DNS name. The server stores this marker
+/// in each request's extensions.
 #[derive(Debug, Clone, Copy)]
 pub struct MasterCertificate;
 
@@ -75,7 +77,8 @@ impl Acceptor {
     /// Returns the acceptor for a daemon's port, or `None` if `identity` does not use TLS.
     ///
     /// # Errors
-    /// `identity` uses TLS but has no certificate, or `plaintext` is [`Plaintext::Allowed`] without TLS.
+    /// `identity` uses TLS but has no certificate, or `plaintext` is [`Plaintext::Allowed`] without
+    /// TLS.
     pub fn for_daemon(
         identity: &Identity,
         plaintext: Plaintext,
@@ -95,7 +98,8 @@ impl Acceptor {
         Some(Self { tls: tls.clone(), plaintext: Plaintext::Rejected, web: None })
     }
 
-    /// Returns an acceptor that also accepts unencrypted connections from the callers that `plaintext` selects.
+    /// Returns an acceptor that also accepts unencrypted connections from the callers that
+    /// `plaintext` selects.
     pub fn allowing(self, plaintext: Plaintext) -> Self {
         Self { plaintext, ..self }
     }
@@ -122,13 +126,16 @@ impl Acceptor {
         )
     }
 
-    /// Performs the TLS handshake. Returns the connection and the identity in the client certificate.
+    /// Performs the TLS handshake. Returns the connection and the identity in the client
+    /// certificate.
     ///
-    /// This function has no timeout, so the caller must apply one. `wrap` lets the caller put its own stream type
-    /// around the socket, below the TLS layer. The handshake already reads through that wrapper.
+    /// This function has no timeout, so the caller must apply one. `wrap` lets the caller put its
+    /// own stream type around the socket, below the TLS layer. The handshake already reads through
+    /// that wrapper.
     ///
     /// # Errors
-    /// The client does not use TLS, has a certificate from an untrusted CA, or does not trust this server.
+    /// The client does not use TLS, has a certificate from an untrusted CA, or does not trust this
+    /// server.
     pub async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         stream: TcpStream,
@@ -176,9 +183,9 @@ impl Identity {
         Some(parse_x509_certificate(&certificate).ok()?.1.validity().not_after.timestamp())
     }
 
-    /// Returns the principal as which a server will authenticate this process. That is the principal of this
-    /// process's credential, if it has one and the server checks credentials (`checks_credentials`). Otherwise it
-    /// is the common name of this process's certificate.
+    /// Returns the principal as which a server will authenticate this process. That is the
+    /// principal of this process's credential, if it has one and the server checks credentials
+    /// (`checks_credentials`). Otherwise it is the common name of this process's certificate.
     pub fn principal(&self, checks_credentials: bool) -> Option<Principal> {
         let credential = self.auth_header().header().as_ref().and_then(Credential::from_header);
         if let Some(credential) = credential.filter(|_| checks_credentials) {

@@ -38,7 +38,8 @@ impl From<watch::Receiver<Arc<Acls>>> for CurrentAcls {
 }
 
 impl CurrentAcls {
-    /// Returns ACLs that follow both these ACLs and the grants of `users`. Requires a tokio runtime.
+    /// Returns ACLs that follow both these ACLs and the grants of `users`. Requires a tokio
+    /// runtime.
     #[must_use]
     pub fn with_users(mut self, mut users: watch::Receiver<Arc<Users>>) -> Self {
         let combined = self.snapshot().with_users(Arc::clone(&users.borrow_and_update()));

@@ -1,7 +1,8 @@
 //! Tokens that authenticate callers to a single agent: JWTs that the leading master issues.
 //!
-//! An attacker who controls an agent learns everything that the agent's callers send. Callers therefore send no secret,
-//! only a token that no other server accepts. The master signs the token with a key that only it and this agent know.
+//! An attacker who controls an agent learns everything that the agent's callers send. Callers
+//! therefore send no secret, only a token that no other server accepts. The master signs the token
+//! with a key that only it and this agent know.
 
 use std::fmt;
 use std::sync::Arc;
@@ -17,7 +18,8 @@ use serde::{Deserialize, Serialize};
 use crate::IssuedAt;
 use crate::server::token_keys::TOKEN_BYTES_MAX;
 
-/// Token lifetime. Callers use a token immediately, so the lifetime is this long only to allow for clock skew.
+/// Token lifetime. Callers use a token immediately, so the lifetime is this long only to allow for
+/// clock skew.
 const LIFETIME_SECS: u64 = 300;
 
 /// Required key length, equal to the HMAC digest length. The length is enforced because anyone
@@ -59,7 +61,8 @@ impl AgentKey {
         self.sign(principal, false)
     }
 
-    /// Issues a token that also proves that a request comes from the master's relay. The caller must never see it.
+    /// Issues a token that also proves that a request comes from the master's relay. The caller
+    /// must never see it.
     pub fn issue_for_relay(&self, principal: &str) -> String {
         self.sign(principal, true)
     }
@@ -73,7 +76,8 @@ impl AgentKey {
             issued_ms: IssuedAt::now(),
         };
         let encoding_key = EncodingKey::from_secret(&self.secret);
-        // Encoding cannot fail: these claims always serialize to JSON, and HMAC accepts a key of any length.
+        // Encoding cannot fail: these claims always serialize to JSON, and HMAC accepts a key of
+        // any length.
         encode(&Header::new(Algorithm::HS256), &claims, &encoding_key).unwrap_or_default()
     }
 
@@ -83,8 +87,8 @@ impl AgentKey {
 
     fn claims(&self, authorization: &HeaderValue) -> Option<Claims> {
         let token = authorization.to_str().ok()?.strip_prefix("Bearer ")?;
-        // Allow twice the limit for external tokens. The principal may come from an external token of the
-        // maximum size, and this token adds a few claims.
+        // Allow twice the limit for external tokens. The principal may come from an external token
+        // of the maximum size, and this token adds a few claims.
         if token.len() > 2 * TOKEN_BYTES_MAX {
             return None;
         }
@@ -170,8 +174,9 @@ mod tests {
         assert_eq!(key.principal(&sign(get_current_timestamp() - LIFETIME_SECS)), None);
     }
 
-    /// The attack: anonymous callers make the agent hash very large tokens. The test signs its tokens correctly,
-    /// because the agent would reject an invalid token even without the size limit.
+    /// The attack: anonymous callers make the agent hash very large tokens. The test signs its
+    /// tokens correctly, because the agent would reject an invalid token even without the size
+    /// limit.
     #[test]
     fn rejects_oversized_tokens_but_accepts_the_longest_principal() {
         let key = AgentKey::new("a", &[1; KEY_BYTES]).expect("a key");

@@ -1,4 +1,5 @@
-//! Audit log: one line per operator request with its principal and outcome, under the target `mezzo::audit`.
+//! Audit log: one line per operator request with its principal and outcome, under the target
+//! `mezzo::audit`.
 
 use std::fmt::Display;
 
@@ -13,8 +14,8 @@ pub(crate) fn truncated(text: &str) -> &str {
     &text[..end]
 }
 
-/// An audited request in progress. If dropped early (the caller disconnects or leadership is lost), logs that
-/// the outcome is unknown.
+/// An audited request in progress. If dropped early (the caller disconnects or leadership is lost),
+/// logs that the outcome is unknown.
 #[derive(Debug)]
 #[must_use = "dropping this logs the request with an unknown outcome"]
 pub struct AuditGuard {
@@ -24,7 +25,8 @@ pub struct AuditGuard {
 }
 
 impl AuditGuard {
-    /// Starts auditing a request. `request` is its description for the log, and is truncated if too long.
+    /// Starts auditing a request. `request` is its description for the log, and is truncated if too
+    /// long.
     pub fn new(caller: &Caller, request: String) -> Self {
         Self::for_principal(caller.name(), request)
     }
@@ -37,7 +39,8 @@ impl AuditGuard {
         Self { principal, request, is_logged: false }
     }
 
-    /// Logs the outcome of the request. Log lines about refused requests are rate-limited by [`may_log_refusal`].
+    /// Logs the outcome of the request. Log lines about refused requests are rate-limited by
+    /// [`may_log_refusal`].
     pub fn log_outcome<T, E: Display>(mut self, outcome: &Result<T, E>) {
         self.is_logged = true;
         let Self { principal, request, .. } = &self;
@@ -49,8 +52,9 @@ impl AuditGuard {
                 )
             }
             Err(reason) => {
-                // The reason may contain text from the client. Convert it to a string, because the logger quotes and
-                // escapes strings. A newline in the reason then cannot forge a log line.
+                // The reason may contain text from the client. Convert it to a string, because the
+                // logger quotes and escapes strings. A newline in the reason then cannot forge a
+                // log line.
                 let reason = reason.to_string();
                 let reason = truncated(&reason).to_owned();
                 if may_log_refusal(Some(principal), principal.len() + request.len() + reason.len())

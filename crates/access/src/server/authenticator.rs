@@ -24,32 +24,34 @@ use crate::{
     MasterCertificate, OwnAgentKey, SecretFileError, SocketAddresses, TokenKeys,
 };
 
-/// The only gRPC method of masters and agents that needs no authentication. The health `Watch` method and gRPC
-/// reflection do need it: they are streams, so an anonymous client could keep them open and tie up memory indefinitely.
+/// The only gRPC method of masters and agents that needs no authentication. The health `Watch`
+/// method and gRPC reflection do need it: they are streams, so an anonymous client could keep them
+/// open and tie up memory indefinitely.
 pub const HEALTH_CHECK: &str = "/grpc.health.v1.Health/Check";
 
 /// The authentication requirement of a group of endpoints.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Realm {
     Open,
-    /// The middleware requires no authentication, because the endpoint's handler authenticates callers itself.
+    /// The middleware requires no authentication, because the endpoint's handler authenticates
+    /// callers itself.
     CheckedByHandler,
     /// Requires authentication. Holds the realm's name, which clients may show to their users.
     Closed(&'static str),
-    /// Only for the other masters: the caller must authenticate with this server's own principal, which all masters
-    /// share. See also [`Authenticator::requiring_master_certificate`].
+    /// Only for the other masters: the caller must authenticate with this server's own principal,
+    /// which all masters share. See also [`Authenticator::requiring_master_certificate`].
     Peers,
 }
 
-/// The credentials and token keys against which a server checks `Authorization` headers. Client certificates are
-/// verified separately, during the TLS handshake.
+/// The credentials and token keys against which a server checks `Authorization` headers. Client
+/// certificates are verified separately, during the TLS handshake.
 #[derive(Debug, Clone, Default)]
 pub struct Verifiers {
     pub credentials: Option<Credentials>,
     /// Keys of trusted token issuers.
     pub keys: Option<TokenKeys>,
-    /// The key with which an agent verifies tokens. The leading master issues those tokens to callers of the agent's
-    /// API.
+    /// The key with which an agent verifies tokens. The leading master issues those tokens to
+    /// callers of the agent's API.
     pub agent_key: OwnAgentKey,
 }
 
@@ -83,9 +85,10 @@ impl Verifiers {
         }
     }
 
-    /// Returns whether this server accepts a principal that a master has authenticated. The masters may know more
-    /// principals than this server should accept. So if the server has a credentials file and trusts no other token
-    /// issuer (`keys` is `None`), it accepts only the principals in that file. Otherwise it accepts all principals.
+    /// Returns whether this server accepts a principal that a master has authenticated. The masters
+    /// may know more principals than this server should accept. So if the server has a credentials
+    /// file and trusts no other token issuer (`keys` is `None`), it accepts only the principals in
+    /// that file. Otherwise it accepts all principals.
     pub fn accepts(&self, principal: &Principal) -> bool {
         match (&self.credentials, &self.keys) {
             (Some(credentials), None) => credentials.contains(principal),
@@ -98,7 +101,8 @@ fn is_token(header: &HeaderValue) -> bool {
     header.as_bytes().starts_with(b"Bearer ")
 }
 
-/// Middleware that authenticates requests. Each URL path has a `Realm`, which says what authentication it requires.
+/// Middleware that authenticates requests. Each URL path has a `Realm`, which says what
+/// authentication it requires.
 #[derive(Clone)]
 pub struct Authenticator {
     verifiers: Verifiers,
@@ -115,9 +119,10 @@ impl fmt::Debug for Authenticator {
 }
 
 impl Authenticator {
-    /// Creates an authenticator that accepts client certificates, and the credentials and tokens that
-    /// `verifiers` can verify. `own_principal` is the principal with which this master authenticates to other
-    /// masters. `realm_of` returns the authentication requirement of a URL path.
+    /// Creates an authenticator that accepts client certificates, and the credentials and tokens
+    /// that `verifiers` can verify. `own_principal` is the principal with which this master
+    /// authenticates to other masters. `realm_of` returns the authentication requirement of a URL
+    /// path.
     pub fn new(
         verifiers: Verifiers,
         own_principal: Option<Principal>,
@@ -158,7 +163,8 @@ impl Authenticator {
             .ok_or(AuthRejection::Removed)
     }
 
-    /// Authenticates a request from `address`. Returns `None` for an anonymous caller in a realm that allows it.
+    /// Authenticates a request from `address`. Returns `None` for an anonymous caller in a realm
+    /// that allows it.
     async fn authenticate(
         &self,
         path: &str,
@@ -171,9 +177,9 @@ impl Authenticator {
             return Ok(identity.principal);
         }
         let header = headers.get(AUTHORIZATION);
-        // Reject bearer tokens on the endpoints that only other masters may call. Masters never send tokens to each
-        // other. Accepting tokens would let a user pose as a master, if the token issuer lets users choose their own
-        // name.
+        // Reject bearer tokens on the endpoints that only other masters may call. Masters never
+        // send tokens to each other. Accepting tokens would let a user pose as a master, if the
+        // token issuer lets users choose their own name.
         if realm == Realm::Peers && header.is_some_and(is_token) {
             return Err(AuthRejection::NotPeer);
         }
@@ -183,8 +189,8 @@ impl Authenticator {
         };
         let principal = match verified {
             Some(Ok(principal)) => Some(principal),
-            // Wrong credentials fail even in a realm that allows anonymous callers: this caller did not intend to be
-            // anonymous.
+            // Wrong credentials fail even in a realm that allows anonymous callers: this caller did
+            // not intend to be anonymous.
             Some(Err(AuthFailure::Wrong)) => return Err(AuthRejection::Unauthenticated(realm)),
             Some(Err(AuthFailure::QueueFull)) => return Err(AuthRejection::QueueFull),
             None => identity.principal,
@@ -218,7 +224,8 @@ async fn verify_basic_auth(
     let credential = Credential::from_header(header).ok_or(AuthFailure::Wrong)?;
     let result = credentials.verify(&credential, address).await;
     if result == Err(AuthFailure::Wrong) {
-        // Truncate both values: unauthenticated callers choose them, and must not be able to fill the disk with logs.
+        // Truncate both values: unauthenticated callers choose them, and must not be able to fill
+        // the disk with logs.
         let (principal, path) = (truncated(&credential.principal), truncated(path));
         if crate::may_log_refusal(None, principal.len() + path.len()) {
             tracing::warn!(principal, path, "authentication of a request failed");
@@ -262,8 +269,9 @@ async fn middleware(
 const DISCARD_BYTES_MAX: u64 = 64 << 10;
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Reads and discards the body of a rejected request, if the body is short. Call this before responding: a client that
-/// gets the response while it is still sending may report a broken connection, as curl 7.88 does over HTTP/2.
+/// Reads and discards the body of a rejected request, if the body is short. Call this before
+/// responding: a client that gets the response while it is still sending may report a broken
+/// connection, as curl 7.88 does over HTTP/2.
 pub async fn discard(mut body: Body) {
     if body.size_hint().upper().is_none_or(|length| length > DISCARD_BYTES_MAX) {
         return;
@@ -284,7 +292,8 @@ enum AuthRejection {
     Unauthenticated(Realm),
     NotPeer,
     Removed,
-    /// The verification queue is full: too many different secrets for the same principal are waiting to be checked.
+    /// The verification queue is full: too many different secrets for the same principal are
+    /// waiting to be checked.
     QueueFull,
 }
 
@@ -328,8 +337,8 @@ impl AuthRejection {
     }
 }
 
-/// Returns the message for a request that failed authentication. The message depends only on the request's headers, so
-/// it cannot reveal whether a principal exists.
+/// Returns the message for a request that failed authentication. The message depends only on the
+/// request's headers, so it cannot reveal whether a principal exists.
 fn failure_message(headers: &HeaderMap) -> &'static str {
     match headers.get(AUTHORIZATION) {
         None => {
@@ -493,7 +502,8 @@ mod tests {
             let is_read = Arc::new(AtomicBool::new(false));
             let read_flag = Arc::clone(&is_read);
             let body = Full::new(Bytes::from(vec![7; length as usize])).with_trailers(async move {
-                // Trailers are polled after the last chunk, so this runs only if the whole body was read.
+                // Trailers are polled after the last chunk, so this runs only if the whole body was
+                // read.
                 read_flag.store(true, Ordering::Relaxed);
                 None
             });

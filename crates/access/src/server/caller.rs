@@ -33,8 +33,9 @@ impl Caller {
         Caller { principal, acls: current_acls.snapshot(), current_acls: Some(current_acls) }
     }
 
-    /// Returns this caller with the ACLs that are in effect now. Call this after waiting for the client, for example
-    /// for a request body. Otherwise a client could keep revoked permissions by stalling its request.
+    /// Returns this caller with the ACLs that are in effect now. Call this after waiting for the
+    /// client, for example for a request body. Otherwise a client could keep revoked permissions by
+    /// stalling its request.
     #[must_use]
     pub fn refreshed(&self) -> Caller {
         match &self.current_acls {
@@ -47,8 +48,9 @@ impl Caller {
 
     /// Adds middleware to `router` that attaches a `Caller` with the current ACLs to every request.
     ///
-    /// The middleware also requires the `get_endpoints` permission for the endpoints listed in `guarded`. `endpoint`
-    /// converts a request's path, without its trailing slash, to the endpoint name that is looked up in `guarded`.
+    /// The middleware also requires the `get_endpoints` permission for the endpoints listed in
+    /// `guarded`. `endpoint` converts a request's path, without its trailing slash, to the endpoint
+    /// name that is looked up in `guarded`.
     pub fn add_middleware(
         router: Router,
         current_acls: CurrentAcls,
@@ -72,8 +74,8 @@ impl Caller {
         router.layer(map_request(attach_caller))
     }
 
-    /// Returns the caller that the middleware attached, with the ACLs that are in effect now. Without the middleware,
-    /// returns a caller without permissions.
+    /// Returns the caller that the middleware attached, with the ACLs that are in effect now.
+    /// Without the middleware, returns a caller without permissions.
     pub fn of(extensions: &http::Extensions) -> Caller {
         extensions.get::<Caller>().map_or_else(Caller::anonymous, Caller::refreshed)
     }
@@ -96,7 +98,8 @@ impl Caller {
         self.principal.as_deref()
     }
 
-    /// Returns whether the caller has authenticated as a router. No ACL makes another principal a router.
+    /// Returns whether the caller has authenticated as a router. No ACL makes another principal a
+    /// router.
     pub fn is_router(&self) -> bool {
         self.name().is_some_and(is_router)
     }
@@ -106,7 +109,8 @@ impl Caller {
         self.acls.allow(self.name(), action, object)
     }
 
-    /// Returns whether the caller may perform `action` on every object, so that responses need no filtering.
+    /// Returns whether the caller may perform `action` on every object, so that responses need no
+    /// filtering.
     pub fn may_all(&self, action: Action) -> bool {
         self.acls.allow_all(self.name(), action)
     }
@@ -142,8 +146,8 @@ impl Caller {
         self.acls.allow_framework(self.name(), user, owner, roles)
     }
 
-    /// Returns whether the caller may view a task, an executor or a container, as `action` says, and its framework.
-    /// `user` overrides `framework_user`, which is `None` if it is unknown.
+    /// Returns whether the caller may view a task, an executor or a container, as `action` says,
+    /// and its framework. `user` overrides `framework_user`, which is `None` if it is unknown.
     pub fn may_view_workload(
         &self,
         action: Action,
@@ -203,7 +207,8 @@ mod tests {
         assert!(caller.visible_resources(&visible.allocate("bank")).is_empty());
     }
 
-    /// The attack: a client sends the headers of a request, and the body only after it has lost its permissions.
+    /// The attack: a client sends the headers of a request, and the body only after it has lost its
+    /// permissions.
     #[test]
     fn slow_request_does_not_keep_revoked_permissions() {
         let (acls_sender, receiver) = watch::channel(Arc::<Acls>::default());

@@ -23,8 +23,8 @@ use crate::server::verification_queue::{VerificationQueue, digest};
 
 const EXAMPLE: &str = r#"{"credentials": [{"principal": "ops", "secret": "…"}]}"#;
 
-/// Maximum number of hashing threads; also limited to half of the CPUs. Each hash takes 19 MiB and tens of
-/// milliseconds, and any client can trigger hashing.
+/// Maximum number of hashing threads; also limited to half of the CPUs. Each hash takes 19 MiB and
+/// tens of milliseconds, and any client can trigger hashing.
 const THREADS_MAX: usize = 2;
 
 /// Principals and their secrets. Cheap to clone.
@@ -47,8 +47,8 @@ impl PartialEq for Shared {
 /// The queue of unverified secrets and the number of threads that check them.
 #[derive(Default)]
 struct VerifierPool {
-    /// The queued secrets, each with the reply channels of its callers. Dropping a channel rejects that caller with
-    /// [`AuthFailure::QueueFull`].
+    /// The queued secrets, each with the reply channels of its callers. Dropping a channel rejects
+    /// that caller with [`AuthFailure::QueueFull`].
     queue: VerificationQueue<oneshot::Sender<bool>>,
     threads: usize,
 }
@@ -73,8 +73,9 @@ struct StoredSecret {
     hash: Option<String>,
     /// The secret itself, if the file contains it in plain form.
     plain: Option<String>,
-    /// Digest of the secret that is cheap to compute, so that logins can skip the slow Argon2 hash. Set at load time if
-    /// the credentials file has the plain secret, and otherwise after the first successful login.
+    /// Digest of the secret that is cheap to compute, so that logins can skip the slow Argon2 hash.
+    /// Set at load time if the credentials file has the plain secret, and otherwise after the first
+    /// successful login.
     digest: OnceLock<[u8; 32]>,
 }
 
@@ -91,8 +92,9 @@ struct File {
 }
 
 impl Credentials {
-    /// Reads a file in the format of Mesos' `--credentials`: `{"credentials": [{"principal": "ops", "secret":
-    /// "…"}]}`. A secret may be a hash from [`hash_secret`].
+    /// Reads a file in the format of Mesos' `--credentials`:
+    /// `{"credentials": [{"principal": "ops", "secret": "…"}]}`. A secret may be a hash from
+    /// [`hash_secret`].
     ///
     /// # Errors
     /// The file cannot be read or parsed, or contains a duplicate or invalid entry.
@@ -123,15 +125,16 @@ impl Credentials {
         Ok(Shared { secrets, pool: Mutex::default() })
     }
 
-    /// Returns bytes that change whenever the principal's entry in the file changes. Keep them secret.
+    /// Returns bytes that change whenever the principal's entry in the file changes. Keep them
+    /// secret.
     pub fn fingerprint(&self, principal: &str) -> Option<Vec<u8>> {
         let shared = self.shared.borrow();
         let StoredSecret { hash, digest, .. } = shared.secrets.get(principal)?;
         hash.as_deref().map(str::as_bytes).or(digest.get().map(|digest| &digest[..])).map(Vec::from)
     }
 
-    /// Returns a principal's secret, for challenge-response authentication. Returns `None` if the secret is hashed or
-    /// the principal is unknown.
+    /// Returns a principal's secret, for challenge-response authentication. Returns `None` if the
+    /// secret is hashed or the principal is unknown.
     pub fn plain_secret(&self, principal: &str) -> Option<String> {
         self.shared.borrow().secrets.get(principal)?.plain.clone()
     }
@@ -141,8 +144,9 @@ impl Credentials {
         self.shared.borrow().secrets.contains_key(&*principal.0)
     }
 
-    /// Verifies a secret from a caller at `address`. A previously verified secret is accepted immediately. Any other
-    /// secret waits in a queue for a slow Argon2 check, which limits the CPU time that guesses cost.
+    /// Verifies a secret from a caller at `address`. A previously verified secret is accepted
+    /// immediately. Any other secret waits in a queue for a slow Argon2 check, which limits the CPU
+    /// time that guesses cost.
     ///
     /// # Errors
     /// The principal is unknown, the secret is wrong, or the queue is full.
@@ -160,8 +164,9 @@ impl Credentials {
         let (reply, verdict) = oneshot::channel();
         {
             let mut pool = shared.pool.lock();
-            // If the queue overflows, `push` evicts a secret and returns it. Dropping the evicted secret closes the
-            // reply channels of the requests that wait for it, so those requests fail with `QueueFull`.
+            // If the queue overflows, `push` evicts a secret and returns it. Dropping the evicted
+            // secret closes the reply channels of the requests that wait for it, so those requests
+            // fail with `QueueFull`.
             drop(pool.queue.push(stored.map(|_| &**principal), secret, address, reply));
             let processors = available_parallelism().map_or(1, usize::from);
             if pool.threads < (processors / 2).clamp(1, THREADS_MAX) {
@@ -179,8 +184,8 @@ impl Credentials {
 }
 
 impl Shared {
-    /// Verifies the queued secrets one at a time, and sends each result to the waiting callers. Returns when the queue
-    /// is empty.
+    /// Verifies the queued secrets one at a time, and sends each result to the waiting callers.
+    /// Returns when the queue is empty.
     fn check_all(&self) {
         loop {
             let (principal, guess) = {
@@ -226,7 +231,8 @@ impl StoredSecret {
     }
 
     fn check(&self, secret: &str) -> bool {
-        // Skip the slow hash if another caller's check has verified the same secret while this one was queued.
+        // Skip the slow hash if another caller's check has verified the same secret while this one
+        // was queued.
         if self.matches_digest(secret) {
             return true;
         }
@@ -239,8 +245,8 @@ impl StoredSecret {
     }
 }
 
-/// Hashes `secret` and returns `false`. This takes as long as [`is_hash_of`], so that timing does not reveal why a
-/// secret was rejected.
+/// Hashes `secret` and returns `false`. This takes as long as [`is_hash_of`], so that timing does
+/// not reveal why a secret was rejected.
 fn dummy_hash(secret: &str) -> bool {
     let _ = hash_secret(secret);
     false
@@ -251,7 +257,8 @@ fn is_hash_of(hash: &str, secret: &str) -> bool {
     Argon2::default().verify_password(secret.as_bytes(), &hash).is_ok()
 }
 
-/// Hashes a secret for a credentials file, using Argon2id with the parameters that OWASP recommends.
+/// Hashes a secret for a credentials file, using Argon2id with the parameters that OWASP
+/// recommends.
 ///
 /// # Errors
 /// The system's random number generator failed.
@@ -281,7 +288,8 @@ mod tests {
             r#"{{"credentials":[{{"principal":"a","secret":"plain"}},{{"principal":"b","secret":"{hash}"}}]}}"#
         );
         let credentials = read(&text).expect("valid");
-        // Run the checks twice: the second pass uses the fast digest that the first successful login stored.
+        // Run the checks twice: the second pass uses the fast digest that the first successful
+        // login stored.
         for _ in 0..2 {
             for (principal, secret, is_correct) in [
                 ("a", "plain", true),
@@ -322,8 +330,8 @@ mod tests {
                 checked.fetch_add(usize::from(failure == AuthFailure::Wrong), Ordering::Relaxed);
             });
         }
-        // Wait until all 300 wrong secrets for principal `a` are submitted, so that the login of principal `b` comes
-        // after them.
+        // Wait until all 300 wrong secrets for principal `a` are submitted, so that the login of
+        // principal `b` comes after them.
         while started.load(Ordering::Relaxed) < 300 {
             tokio::task::yield_now().await;
         }

@@ -1,8 +1,8 @@
 //! Maps the path of an HTTP request to a known endpoint.
 
-/// Returns the entry of `endpoints` that `path` starts with. Two suffixes are accepted for compatibility with Mesos
-/// clients. One is further path segments, as in `/slaves/ID`, which Mesos' HTTP server ignores. The other is `.json`,
-/// which old tools append.
+/// Returns the entry of `endpoints` that `path` starts with. Two suffixes are accepted for
+/// compatibility with Mesos clients. One is further path segments, as in `/slaves/ID`, which Mesos'
+/// HTTP server ignores. The other is `.json`, which old tools append.
 pub fn known_endpoint(endpoints: &[&'static str], path: &str) -> Option<&'static str> {
     let is_match = |endpoint: &&&str| {
         let rest = path.strip_prefix(**endpoint);

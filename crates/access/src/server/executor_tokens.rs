@@ -18,8 +18,9 @@ pub struct ExecutorClaims {
     pub cid: String,
 }
 
-/// Issues and verifies executor tokens. Tokens do not expire: they stay valid as long as the signing secret is the
-/// same. An executor keeps running while its agent restarts, and must then be able to reconnect with its old token.
+/// Issues and verifies executor tokens. Tokens do not expire: they stay valid as long as the
+/// signing secret is the same. An executor keeps running while its agent restarts, and must then be
+/// able to reconnect with its old token.
 #[derive(Clone)]
 pub struct ExecutorTokens {
     encoding_key: EncodingKey,
@@ -42,13 +43,13 @@ impl ExecutorTokens {
 
     /// Issues a token for an executor.
     pub fn issue(&self, claims: &ExecutorClaims) -> String {
-        // Encoding cannot fail: the claims are three strings, which always serialize to JSON, and HMAC accepts a key of
-        // any length.
+        // Encoding cannot fail: the claims are three strings, which always serialize to JSON, and
+        // HMAC accepts a key of any length.
         encode(&Header::new(Algorithm::HS256), claims, &self.encoding_key).unwrap_or_default()
     }
 
-    /// Returns the claims of the token in an `Authorization` header, or `None` unless it is signed with this
-    /// secret.
+    /// Returns the claims of the token in an `Authorization` header, or `None` unless it is signed
+    /// with this secret.
     pub fn verify(&self, authorization: &HeaderValue) -> Option<ExecutorClaims> {
         self.claims(authorization.to_str().ok()?.strip_prefix("Bearer ")?)
     }

@@ -8,7 +8,8 @@ use mezzo_authorization::Acls;
 
 use crate::{CurrentAcls, reload};
 
-/// Failure to load the file that a flag names. The messages include their cause, because clap prints no sources.
+/// Failure to load the file that a flag names. The messages include their cause, because clap
+/// prints no sources.
 #[derive(Debug, thiserror::Error)]
 enum FileError<E> {
     #[error("cannot read the file '{path}': {cause}")]
@@ -17,7 +18,8 @@ enum FileError<E> {
     Invalid { path: PathBuf, cause: E },
 }
 
-/// Parses a flag value that is a JSON object or the path of a JSON file, optionally prefixed with `file://`.
+/// Parses a flag value that is a JSON object or the path of a JSON file, optionally prefixed with
+/// `file://`.
 ///
 /// # Errors
 /// The file cannot be read, or `parse` fails. The message names the file.
@@ -76,9 +78,9 @@ pub fn plugin_socket(value: &Path) -> Option<PathBuf> {
 /// Parses a flag that names a file, a directory or a plugin's socket.
 ///
 /// # Errors
-/// The socket's path is relative, or is not in a dedicated directory such as `/run/plugins`. To keep tasks from
-/// reaching the plugin, Mezzo hides the socket's whole directory from them, so tasks must not need any other file in
-/// it.
+/// The socket's path is relative, or is not in a dedicated directory such as `/run/plugins`. To
+/// keep tasks from reaching the plugin, Mezzo hides the socket's whole directory from them, so
+/// tasks must not need any other file in it.
 pub fn path_flag(text: &str) -> Result<PathBuf, String> {
     let path = PathBuf::from(text);
     match plugin_socket(&path) {

@@ -10,8 +10,8 @@ use tokio::sync::watch;
 
 use crate::{CurrentRoster, Fingerprint, Principal, Roster};
 
-/// The time at which a master issued a session or a token, in milliseconds since 1970. A request of a session has it as
-/// an extension.
+/// The time at which a master issued a session or a token, in milliseconds since 1970. A request of
+/// a session has it as an extension.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct IssuedAt(u64);
 
@@ -23,7 +23,8 @@ impl IssuedAt {
     }
 }
 
-/// Compares the callers on one connection with the [`Roster`]. The server adds it to each request's extensions.
+/// Compares the callers on one connection with the [`Roster`]. The server adds it to each request's
+/// extensions.
 #[derive(Debug)]
 pub struct Lockout {
     roster: watch::Receiver<Arc<Roster>>,
@@ -34,9 +35,11 @@ pub struct Lockout {
 
 #[derive(Debug, Default)]
 struct Admitted {
-    /// False until a request passes. A connection of a revoked key stays open, so that its client can read the reason.
+    /// False until a request passes. A connection of a revoked key stays open, so that its client
+    /// can read the reason.
     has_requests: bool,
-    /// The callers that are users or have a session or token, each with its [`valid_from`] at its first request.
+    /// The callers that are users or have a session or token, each with its [`valid_from`] at its
+    /// first request.
     users: BTreeMap<Principal, IssuedAt>,
 }
 
@@ -45,7 +48,8 @@ impl Lockout {
         Self { roster: roster.subscribe(), key, admitted: Mutex::default() }
     }
 
-    /// Returns whether a request may proceed. `issued_at` is set if a session or an agent token proved the principal.
+    /// Returns whether a request may proceed. `issued_at` is set if a session or an agent token
+    /// proved the principal.
     pub(crate) fn admit(&self, principal: Option<&Principal>, issued_at: Option<IssuedAt>) -> bool {
         // The borrow delays changes of the roster, so `removed` cannot miss this caller.
         let roster = self.roster.borrow();

@@ -1,4 +1,5 @@
-//! Checks a daemon's own certificate as its clients will. A daemon does not learn why a client rejects a handshake.
+//! Checks a daemon's own certificate as its clients will. A daemon does not learn why a client
+//! rejects a handshake.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -51,8 +52,8 @@ pub enum CertificateFault {
 }
 
 impl Identity {
-    /// Verifies this process's certificate as that of a server with all `required` names. Returns `None` if the process
-    /// has no certificate.
+    /// Verifies this process's certificate as that of a server with all `required` names. Returns
+    /// `None` if the process has no certificate.
     ///
     /// # Errors
     /// Clients that trust the same CAs would reject the certificate.

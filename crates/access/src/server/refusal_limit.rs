@@ -1,5 +1,5 @@
-//! Limits the log lines about refused requests. Otherwise a caller could cheaply fill the log's disk, which often
-//! holds the store too.
+//! Limits the log lines about refused requests. Otherwise a caller could cheaply fill the log's
+//! disk, which often holds the store too.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -11,19 +11,19 @@ const WINDOW: Duration = Duration::from_secs(60);
 const BYTES_MAX: usize = 256 << 10;
 /// Approximate size of the fixed parts of a log line: its timestamp, module name and field names.
 const LINE_BYTES: usize = 128;
-/// Maximum number of principals that get their own log rate limit. The number is capped because, without
-/// authentication, a caller can claim any number of principals.
+/// Maximum number of principals that get their own log rate limit. The number is capped because,
+/// without authentication, a caller can claim any number of principals.
 const PRINCIPALS_MAX: usize = 32;
-/// A placeholder principal for callers without a log rate limit of their own: anonymous callers, and all principals
-/// after the first [`PRINCIPALS_MAX`]. These callers share one limit.
+/// A placeholder principal for callers without a log rate limit of their own: anonymous callers,
+/// and all principals after the first [`PRINCIPALS_MAX`]. These callers share one limit.
 const SHARED: &str = "-";
 
 static LIMIT: Mutex<RefusalLimit> = Mutex::new(RefusalLimit::new());
 
 /// Returns whether a refused request with `bytes` of text may be logged.
 ///
-/// Logs a warning when a principal reaches its limit. The first refusal in a later time window also logs how many
-/// lines were suppressed.
+/// Logs a warning when a principal reaches its limit. The first refusal in a later time window also
+/// logs how many lines were suppressed.
 pub fn may_log_refusal(principal: Option<&str>, bytes: usize) -> bool {
     let mut limit = LIMIT.lock();
     let previous_usage = limit.advance(Instant::now());
@@ -66,8 +66,8 @@ impl RefusalLimit {
         RefusalLimit { window_start: None, by_principal: BTreeMap::new() }
     }
 
-    /// Starts a new time window of the log rate limit if the current window has ended. Returns each principal's log
-    /// usage in the ended window, or an empty map if the window continues.
+    /// Starts a new time window of the log rate limit if the current window has ended. Returns each
+    /// principal's log usage in the ended window, or an empty map if the window continues.
     fn advance(&mut self, now: Instant) -> BTreeMap<String, Usage> {
         if self.window_start.is_some_and(|start| now.saturating_duration_since(start) < WINDOW) {
             return BTreeMap::new();
@@ -76,8 +76,9 @@ impl RefusalLimit {
         std::mem::take(&mut self.by_principal)
     }
 
-    /// Counts a log line of `bytes` bytes against the principal's limit. Returns 0 if the line may be logged. Otherwise
-    /// returns the number of the principal's lines that were suppressed in this time window, including this line.
+    /// Counts a log line of `bytes` bytes against the principal's limit. Returns 0 if the line may
+    /// be logged. Otherwise returns the number of the principal's lines that were suppressed in
+    /// this time window, including this line.
     fn charge(&mut self, principal: &str, bytes: usize) -> u64 {
         let has_own_limit =
             self.by_principal.len() < PRINCIPALS_MAX || self.by_principal.contains_key(principal);
@@ -93,7 +94,8 @@ impl RefusalLimit {
 mod tests {
     use super::*;
 
-    /// Simulates a framework that floods the log with ACCEPT calls of ten thousand invalid tasks each.
+    /// Simulates a framework that floods the log with ACCEPT calls of ten thousand invalid tasks
+    /// each.
     #[test]
     fn limits_refusals_per_principal_and_window() {
         let (mut limit, start) = (RefusalLimit::new(), Instant::now());

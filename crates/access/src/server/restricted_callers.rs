@@ -1,8 +1,9 @@
 //! Keeps the master's relay from bypassing the master's ACLs.
 //!
-//! A server without ACLs allows everything, and may rely on a firewall or on loopback to keep users away. The relay
-//! passes that barrier. The master therefore marks the requests of callers that its own ACLs restrict, and a server
-//! without ACLs refuses marked requests. Most callers lack only the container API, so that has a mark of its own.
+//! A server without ACLs allows everything, and may rely on a firewall or on loopback to keep users
+//! away. The relay passes that barrier. The master therefore marks the requests of callers that its
+//! own ACLs restrict, and a server without ACLs refuses marked requests. Most callers lack only the
+//! container API, so that has a mark of its own.
 
 use axum::Router;
 use axum::extract::Request;
@@ -50,8 +51,9 @@ pub fn refuse_restricted(router: Router, server: ServerKind) -> Router {
     }))
 }
 
-/// Adds middleware that denies the container API to principals that bypass the relay, for an agent that has no ACLs.
-/// Every principal of the cluster can authenticate to such an agent, and only the masters know its permissions.
+/// Adds middleware that denies the container API to principals that bypass the relay, for an agent
+/// that has no ACLs. Every principal of the cluster can authenticate to such an agent, and only the
+/// masters know its permissions.
 pub fn require_relay_for_containers(router: Router, key: OwnAgentKey) -> Router {
     router.layer(map_request(move |mut request: Request| {
         let token = request.headers().get(header::AUTHORIZATION);

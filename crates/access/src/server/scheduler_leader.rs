@@ -1,8 +1,9 @@
 //! Requests to the leading app scheduler on behalf of a caller.
 //!
-//! Each leader stores a random token on the masters, where only they and the scheduler's principal can read it. A standby
-//! or a master authenticates callers itself, and sends their names with that token. It never passes a password on, so a
-//! program that takes the port of a dead leader learns only a token that is no longer valid.
+//! Each leader stores a random token on the masters, where only they and the scheduler's principal
+//! can read it. A standby or a master authenticates callers itself, and sends their names with that
+//! token. It never passes a password on, so a program that takes the port of a dead leader learns
+//! only a token that is no longer valid.
 
 use std::net::IpAddr;
 

@@ -20,7 +20,8 @@ const EXAMPLE: &str = r#"{"keys": [{"kty": "RSA", "kid": "1", "n": "…", "e": "
 /// The required audience, if a token has an `aud` claim.
 const AUDIENCE: &str = "mezzo";
 
-/// Maximum length of a token. Anybody can send a token, and its header is parsed before its signature is checked.
+/// Maximum length of a token. Anybody can send a token, and its header is parsed before its
+/// signature is checked.
 pub(crate) const TOKEN_BYTES_MAX: usize = 16 << 10;
 
 /// Accepted algorithms: HS256 for keys with `kty` oct, RS256 for RSA, ES256 for EC.
@@ -41,8 +42,9 @@ impl TokenKeys {
 
     /// Verifies the token in an `Authorization` header and returns its subject (`sub`).
     ///
-    /// `exp` is required and must be in the future. `nbf`, `kid` and `aud` are checked if present. No
-    /// extensions are supported, so a token with a `crit` header is rejected, as RFC 7515 requires.
+    /// `exp` is required and must be in the future. `nbf`, `kid` and `aud` are checked if present.
+    /// No extensions are supported, so a token with a `crit` header is rejected, as RFC 7515
+    /// requires.
     pub fn principal(&self, authorization: &HeaderValue) -> Option<Principal> {
         let token = authorization.to_str().ok()?.strip_prefix("Bearer ")?;
         if token.len() > TOKEN_BYTES_MAX {
@@ -57,8 +59,8 @@ impl TokenKeys {
         let matches_kid = |kid: &Option<String>| header.kid.is_none() || *kid == header.kid;
         let set = self.0.borrow().clone();
         let keys = set.keys.iter().filter(|key| matches_kid(&key.common.key_id) && may_verify(key));
-        // Try each key. The key's type needs no check here, because the JWT library rejects a key that does not match
-        // the token's algorithm.
+        // Try each key. The key's type needs no check here, because the JWT library rejects a key
+        // that does not match the token's algorithm.
         let mut claims = keys.filter_map(|key| {
             let key = DecodingKey::from_jwk(key).ok()?;
             Some(decode::<Map<String, Value>>(token, &key, &validation).ok()?.claims)
@@ -66,7 +68,8 @@ impl TokenKeys {
         let claims = claims.next()?;
         let sub = claims.get("sub")?.as_str().filter(|sub| !sub.is_empty())?;
         let now = (get_current_timestamp() + validation.leeway) as f64;
-        // Check `nbf` and `aud` here, because the JWT library ignores them if they have the wrong JSON type.
+        // Check `nbf` and `aud` here, because the JWT library ignores them if they have the wrong
+        // JSON type.
         let is_past_nbf = |nbf: &Value| nbf.as_f64().is_some_and(|nbf| nbf <= now);
         let is_valid_aud = |aud: &Value| match aud {
             Value::Array(audiences) => audiences.iter().all(Value::is_string),
@@ -78,14 +81,16 @@ impl TokenKeys {
     }
 }
 
-/// Returns whether the key's `use` and `key_ops`, which are both optional, allow it to verify signatures.
+/// Returns whether the key's `use` and `key_ops`, which are both optional, allow it to verify
+/// signatures.
 fn may_verify(key: &Jwk) -> bool {
     let (key_use, operations) = (&key.common.public_key_use, &key.common.key_operations);
     matches!(key_use, None | Some(PublicKeyUse::Signature))
         && operations.as_ref().is_none_or(|operations| operations.contains(&KeyOperations::Verify))
 }
 
-/// Returns whether the token's header has a `crit` field, or `None` if the header cannot be decoded.
+/// Returns whether the token's header has a `crit` field, or `None` if the header cannot be
+/// decoded.
 fn has_critical_extensions(token: &str) -> Option<bool> {
     let header = BASE64_URL_SAFE_NO_PAD.decode(token.split('.').next()?).ok()?;
     let header: Map<String, Value> = serde_json::from_slice(&header).ok()?;

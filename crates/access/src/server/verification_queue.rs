@@ -1,9 +1,11 @@
-//! A fair queue of secrets to verify. Each check needs a slow hash, and any client can trigger a check.
+//! A fair queue of secrets to verify. Each check needs a slow hash, and any client can trigger a
+//! check.
 //!
-//! Principals are served round-robin, so a flood of guesses for one principal delays other principals by only one
-//! hash. All unknown principals share one place in that rotation, so an attacker gains nothing by making up names,
-//! and a made-up name takes as long to reject as a real name. Callers with the same secret share a check, so a
-//! thousand agents that start together need one hash.
+//! Principals are served round-robin, so a flood of guesses for one principal delays other
+//! principals by only one hash. All unknown principals share one place in that rotation, so an
+//! attacker gains nothing by making up names, and a made-up name takes as long to reject as a real
+//! name. Callers with the same secret share a check, so a thousand agents that start together need
+//! one hash.
 
 use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -11,8 +13,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
-/// Maximum number of distinct queued secrets per principal. Legitimate callers use one secret, or two during
-/// rotation.
+/// Maximum number of distinct queued secrets per principal. Legitimate callers use one secret, or
+/// two during rotation.
 pub(crate) const WAITING_MAX: usize = 16;
 
 /// The queued secrets. `C` is the reply channel of a caller.
@@ -29,16 +31,17 @@ struct PrincipalQueue<C> {
     waiting: Vec<UnverifiedSecret<C>>,
 }
 
-/// A secret that waits to be verified, with the reply channels of all callers that sent this secret.
+/// A secret that waits to be verified, with the reply channels of all callers that sent this
+/// secret.
 #[derive(Debug)]
 pub(crate) struct UnverifiedSecret<C> {
     pub(crate) secret: String,
     pub(crate) callers: Vec<C>,
     digest: [u8; 32],
     network: Option<IpAddr>,
-    /// Priority in the queue; low ranks are checked first. The rank is the number of earlier secrets, for the same
-    /// principal and from the same network, that were waiting when this secret arrived. A flood from one network
-    /// therefore cannot crowd out other networks.
+    /// Priority in the queue; low ranks are checked first. The rank is the number of earlier
+    /// secrets, for the same principal and from the same network, that were waiting when this
+    /// secret arrived. A flood from one network therefore cannot crowd out other networks.
     rank: usize,
 }
 
@@ -49,9 +52,10 @@ impl<C> Default for VerificationQueue<C> {
 }
 
 impl<C> VerificationQueue<C> {
-    /// Queues a caller's secret for verification. `principal` is `None` if the caller names a principal that does not
-    /// exist. If the principal's queue overflows, evicts and returns the newest secret from the source network with the
-    /// most queued secrets. The callers that sent the evicted secret must be rejected.
+    /// Queues a caller's secret for verification. `principal` is `None` if the caller names a
+    /// principal that does not exist. If the principal's queue overflows, evicts and returns the
+    /// newest secret from the source network with the most queued secrets. The callers that sent
+    /// the evicted secret must be rejected.
     pub(crate) fn push(
         &mut self,
         principal: Option<&str>,
@@ -84,8 +88,8 @@ impl<C> VerificationQueue<C> {
         if waiting.len() > WAITING_MAX { waiting.pop() } else { None }
     }
 
-    /// Removes and returns the next secret to verify, with the principal that it was sent for. Principals take turns
-    /// (round-robin).
+    /// Removes and returns the next secret to verify, with the principal that it was sent for.
+    /// Principals take turns (round-robin).
     pub(crate) fn pop(&mut self) -> Option<(Option<String>, UnverifiedSecret<C>)> {
         let mut queue = self.rotation.pop_front()?;
         let guess = queue.waiting.remove(0);
@@ -97,14 +101,15 @@ impl<C> VerificationQueue<C> {
     }
 }
 
-/// Returns the SHA-256 digest of a secret. The digest lets the server recognize a secret that it has seen before
-/// without computing the slow Argon2 hash again. Digests are kept only in memory and compared in constant time.
+/// Returns the SHA-256 digest of a secret. The digest lets the server recognize a secret that it
+/// has seen before without computing the slow Argon2 hash again. Digests are kept only in memory
+/// and compared in constant time.
 pub(crate) fn digest(secret: &str) -> [u8; 32] {
     Sha256::digest(secret).into()
 }
 
-/// Returns the network of an address, so that a caller cannot pose as many callers by changing its address. The
-/// loopback range counts as one network, and so does each IPv6 /64.
+/// Returns the network of an address, so that a caller cannot pose as many callers by changing its
+/// address. The loopback range counts as one network, and so does each IPv6 /64.
 fn network(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         address if address.is_loopback() => Ipv4Addr::LOCALHOST.into(),
@@ -146,8 +151,8 @@ mod tests {
     fn wrong_secrets_do_not_lock_out_other_networks() {
         let mut queue = VerificationQueue::default();
         for number in 0..300 {
-            // Send each guess from a different loopback address, as a local attacker could. These addresses must all
-            // count as one network.
+            // Send each guess from a different loopback address, as a local attacker could. These
+            // addresses must all count as one network.
             let address = Ipv4Addr::from_bits(Ipv4Addr::LOCALHOST.to_bits() + number);
             queue.push(Some("a"), &number.to_string(), Some(address.into()), ());
         }

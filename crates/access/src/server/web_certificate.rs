@@ -1,7 +1,8 @@
 //! The operator's certificate for the web interface.
 //!
-//! Browsers must not trust the cluster's CA, because an agent token gets a certificate for any name from that CA. A
-//! master therefore shows this certificate to the clients that ask for the web interface's host name (SNI).
+//! Browsers must not trust the cluster's CA, because an agent token gets a certificate for any name
+//! from that CA. A master therefore shows this certificate to the clients that ask for the web
+//! interface's host name (SNI).
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,7 +17,8 @@ use crate::TlsError;
 use crate::tls::config::{certificates, http_protocols, private_key, read, read_key};
 use crate::tls::watched_files::{TlsFiles, Watched};
 
-/// A certificate and its key for one host name. The files are reloaded when they change. Cheap to clone.
+/// A certificate and its key for one host name. The files are reloaded when they change. Cheap to
+/// clone.
 #[derive(Debug, Clone)]
 pub struct WebCertificate(Arc<Watched<Files>>);
 
@@ -31,7 +33,8 @@ impl WebCertificate {
     /// Loads the certificate for `host`.
     ///
     /// # Errors
-    /// `host` is not a DNS name, a file is unreadable or invalid, or the certificate does not contain `host`.
+    /// `host` is not a DNS name, a file is unreadable or invalid, or the certificate does not
+    /// contain `host`.
     pub fn read(host: &str, cert: &Path, key: &Path) -> Result<Self, TlsError> {
         let Ok(host) = DnsName::try_from(host.to_owned()) else {
             return Err(TlsError::NoDnsName(host.to_owned()));
@@ -39,7 +42,8 @@ impl WebCertificate {
         Watched::read(Files { host, cert: cert.to_owned(), key: key.to_owned() }).map(Self)
     }
 
-    /// Returns the configuration for a client that asks for `server_name`, if that is this certificate's host.
+    /// Returns the configuration for a client that asks for `server_name`, if that is this
+    /// certificate's host.
     pub(crate) fn config_for(&self, server_name: Option<&str>) -> Option<Arc<ServerConfig>> {
         let is_requested = server_name?.eq_ignore_ascii_case(self.0.files.host.as_ref());
         is_requested.then(|| self.0.current())

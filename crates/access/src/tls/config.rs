@@ -86,7 +86,8 @@ pub(crate) struct TlsMaterial {
     pub(crate) own_pem: Option<(Vec<u8>, Vec<u8>)>,
     client: Arc<ClientConfig>,
     anonymous_client: Arc<ClientConfig>,
-    /// The rustls configuration for accepting TLS connections; `None` if this process has no certificate.
+    /// The rustls configuration for accepting TLS connections; `None` if this process has no
+    /// certificate.
     #[cfg_attr(
         not(feature = "server"),
         expect(dead_code, reason = "clients need no server configuration")
@@ -123,7 +124,8 @@ impl Tls {
         Self { is_anonymous: true, ..self.clone() }
     }
 
-    /// Returns the current certificates and keys. Keeps the previous contents while the files are invalid.
+    /// Returns the current certificates and keys. Keeps the previous contents while the files are
+    /// invalid.
     pub(crate) fn current(&self) -> Arc<TlsMaterial> {
         self.watched.current()
     }
@@ -228,7 +230,8 @@ impl TlsFiles for Files {
         let client = client
             .with_client_auth_cert(chain.clone(), private_key.clone_key())
             .map_err(unusable_error)?;
-        // Make client certificates optional, because a client can also authenticate with a credential or a token.
+        // Make client certificates optional, because a client can also authenticate with a
+        // credential or a token.
         let verifier = BoundedClientVerifier::optional(authorities, Arc::clone(&provider))
             .map_err(|error| unusable_error(rustls::Error::General(error.to_string())))?;
         let mut server = ServerConfig::builder_with_provider(provider)
@@ -238,7 +241,8 @@ impl TlsFiles for Files {
             .with_single_cert(chain, private_key)
             .map_err(unusable_error)?;
         server.alpn_protocols = http_protocols();
-        // Do not resume sessions. A resumed session skips the check of the client's certificate, which may have expired.
+        // Do not resume sessions. A resumed session skips the check of the client's certificate,
+        // which may have expired.
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
         Ok(TlsMaterial {

@@ -18,7 +18,8 @@ impl Fingerprint {
         Self(Sha256::digest(bytes).into())
     }
 
-    /// Returns the digest of a certificate's `SubjectPublicKeyInfo`, or `None` if the certificate is malformed.
+    /// Returns the digest of a certificate's `SubjectPublicKeyInfo`, or `None` if the certificate
+    /// is malformed.
     pub fn of_key_in(certificate: &CertificateDer<'_>) -> Option<Self> {
         Some(Self::of(&ParsedCertificate::try_from(certificate).ok()?.subject_public_key_info()))
     }

@@ -58,7 +58,8 @@ impl<F: TlsFiles> Watched<F> {
                         "could not reload the TLS certificates; the previous certificates stay in \
                          use"
                     );
-                    // Remember the modification times of the invalid files, so that the error is logged only once.
+                    // Remember the modification times of the invalid files, so that the error is
+                    // logged only once.
                     current.0 = times;
                 }
             }
@@ -83,7 +84,8 @@ impl<F: TlsFiles> Reload for Weak<Watched<F>> {
 }
 
 fn load<F: TlsFiles>(files: &F) -> Result<(ModificationTimes, Arc<F::Content>), TlsError> {
-    // Read the modification times before the contents, so that a concurrent change of the files triggers a reload.
+    // Read the modification times before the contents, so that a concurrent change of the files
+    // triggers a reload.
     let times = modification_times(files);
     Ok((times, Arc::new(files.load()?)))
 }

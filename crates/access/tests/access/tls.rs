@@ -73,7 +73,8 @@ async fn handshake(server: &Acceptor, client: &Identity) -> Result<Option<Princi
         .map(|client_identity| client_identity.principal)
 }
 
-/// Like `handshake`, with a client that expects a server of this kind. Returns the client's whole identity.
+/// Like `handshake`, with a client that expects a server of this kind. Returns the client's whole
+/// identity.
 async fn handshake_as(
     kind: ServerKind,
     server: &Acceptor,
@@ -105,7 +106,8 @@ async fn handshake_as(
     served
 }
 
-/// Regression test: a client kept the principal of an expired certificate by resuming its TLS session.
+/// Regression test: a client kept the principal of an expired certificate by resuming its TLS
+/// session.
 #[tokio::test]
 async fn server_checks_the_certificate_of_every_connection() {
     let ca = Authority::new("ours");
@@ -179,7 +181,8 @@ async fn mutual_authentication_succeeds_or_reports_reason() {
         Acceptor::new(&identity(&ca.certify("old", "127.0.0.1", 2001))).expect("a server");
     let error = handshake(&expired, &agent).await.expect_err("too old");
     assert!(error.contains("expired"), "{error}");
-    // The server rejects the client certificate. In TLS 1.3 the client learns this after the handshake.
+    // The server rejects the client certificate. In TLS 1.3 the client learns this after the
+    // handshake.
     let mut forged = other_ca.certify("agent", "127.0.0.1", 4000);
     forged.tls_ca = Some(ca.path("ca.pem"));
     handshake(&server, &identity(&forged))

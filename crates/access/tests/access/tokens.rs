@@ -1,4 +1,5 @@
-//! Tests of JWT verification. To avoid testing the JWT library only against itself, `openssl` signs some of the tokens.
+//! Tests of JWT verification. To avoid testing the JWT library only against itself, `openssl` signs
+//! some of the tokens.
 
 use std::io::Write;
 use std::process::{Command, Stdio};

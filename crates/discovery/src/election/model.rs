@@ -1,9 +1,9 @@
-//! Seeded simulation of contenders under faults, in virtual time. Checks that a stable leader emerges once a
-//! majority of the nodes can reach each other and ZooKeeper.
+//! Seeded simulation of contenders under faults, in virtual time. Checks that a stable leader
+//! emerges once a majority of the nodes can reach each other and ZooKeeper.
 //!
-//! Raft is reduced to the parts that elections depend on: terms, the last (term, index) of each log, votes, and the
-//! leader's lease (check-quorum and pre-vote). Nodes see the list of znodes with a delay, and run the real [`Election`]
-//! and [`Announcement`].
+//! Raft is reduced to the parts that elections depend on: terms, the last (term, index) of each
+//! log, votes, and the leader's lease (check-quorum and pre-vote). Nodes see the list of znodes
+//! with a delay, and run the real [`Election`] and [`Announcement`].
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,8 +20,9 @@ const SETTINGS: ElectionSettings =
     ElectionSettings { campaign: Duration::from_secs(2), settle: Duration::from_secs(1) };
 
 const CHAOS_STEPS: u64 = 1200;
-/// Number of simulation steps that run after the faults end. The number is large enough for every node to get a turn to
-/// campaign, even at maximum backoff and even if no node has noticed that the leader is dead.
+/// Number of simulation steps that run after the faults end. The number is large enough for every
+/// node to get a turn to campaign, even at maximum backoff and even if no node has noticed that the
+/// leader is dead.
 const HEALED_STEPS: u64 = 6000;
 /// Number of steps for which the final leader must have been stable.
 const STABLE_STEPS: u64 = 600;
@@ -37,15 +38,17 @@ struct Node {
     term: u64,
     voted_in_term: u64,
     is_leading: bool,
-    /// The simulation step at which this node last heard from a leader, and the index of that leader.
+    /// The simulation step at which this node last heard from a leader, and the index of that
+    /// leader.
     last_heartbeat: Option<(u64, usize)>,
     /// The simulation step at which this node's campaign times out if it gets no response.
     campaign_deadline: u64,
-    /// The last simulation step at which this node was the leader and could reach a majority of the nodes.
+    /// The last simulation step at which this node was the leader and could reach a majority of the
+    /// nodes.
     last_majority_step: u64,
     has_session: bool,
-    /// The simulation step at which this node next reads the list of znodes. `last_read` is the list that it
-    /// read last.
+    /// The simulation step at which this node next reads the list of znodes. `last_read` is the
+    /// list that it read last.
     next_read_step: u64,
     last_read: Option<Vec<u32>>,
 }
@@ -57,13 +60,14 @@ struct World {
     /// Pairs of nodes that cannot reach each other.
     partitions: BTreeSet<(usize, usize)>,
     zookeeper_is_up: bool,
-    /// The simulated list of znodes: the sequence number of each znode, and the index of the node that owns it.
+    /// The simulated list of znodes: the sequence number of each znode, and the index of the node
+    /// that owns it.
     order: Vec<(u32, usize)>,
     next_number: u32,
     /// If true, a follower never notices that its leader is gone.
     misses_leader_loss: bool,
-    /// If true, a node that loses its campaign keeps its znode first in the list, so that no other node gets to
-    /// campaign. This is a deliberate bug that the test must find.
+    /// If true, a node that loses its campaign keeps its znode first in the list, so that no other
+    /// node gets to campaign. This is a deliberate bug that the test must find.
     keeps_positions: bool,
     leaders: Vec<(u64, usize)>,
 }
@@ -140,7 +144,8 @@ impl World {
             self.nodes[node_index].last_heartbeat = None;
             return;
         }
-        // A leader with a majority commits an entry with probability 1/4. Nodes that it cannot reach fall behind.
+        // A leader with a majority commits an entry with probability 1/4. Nodes that it cannot
+        // reach fall behind.
         if reachable.len() >= self.majority() && self.random_below(4) == 0 {
             self.nodes[node_index].log = (term, self.nodes[node_index].log.1 + 1);
         }
@@ -154,8 +159,9 @@ impl World {
         }
     }
 
-    /// Returns whether `voter` refuses to vote for `candidate` because of a leader's lease: `voter` is itself the
-    /// leader, or has heard from a leader other than `candidate` within the election timeout.
+    /// Returns whether `voter` refuses to vote for `candidate` because of a leader's lease: `voter`
+    /// is itself the leader, or has heard from a leader other than `candidate` within the election
+    /// timeout.
     fn has_lease(&self, voter: usize, candidate: usize) -> bool {
         let node = &self.nodes[voter];
         let has_recent_heartbeat = node.last_heartbeat.is_some_and(|(step, leader)| {
@@ -228,7 +234,8 @@ impl World {
         self.nodes[node_index].election.handle(now, Input::Raft(view));
     }
 
-    /// Lets node `node_index` read the list of znodes, and then create or delete a znode if it needs to.
+    /// Lets node `node_index` read the list of znodes, and then create or delete a znode if it
+    /// needs to.
     fn read_znodes(&mut self, node_index: usize) {
         let now = self.now();
         self.nodes[node_index].next_read_step = self.step + 1 + self.random_below(6);
@@ -337,7 +344,8 @@ impl World {
         }
     }
 
-    /// Restores a healthy majority and returns it. The remaining nodes are down, or can reach only ZooKeeper.
+    /// Restores a healthy majority and returns it. The remaining nodes are down, or can reach only
+    /// ZooKeeper.
     fn heal(&mut self) -> Vec<usize> {
         let mut healthy = Vec::from_iter(0..self.nodes.len());
         while healthy.len() > self.majority() && self.random_below(2) == 0 {

@@ -17,23 +17,26 @@ use crate::election::Candidate;
 use crate::znode::{Announcement, DesiredState, Node, Step, ZnodeOwner};
 use crate::zookeeper_url::ZooKeeperUrl;
 
-/// Maximum number of znodes that are read under the masters' path; further znodes are ignored. No cluster has this many
-/// masters, so the limit matters only if another application uses the same path.
+/// Maximum number of znodes that are read under the masters' path; further znodes are ignored. No
+/// cluster has this many masters, so the limit matters only if another application uses the same
+/// path.
 const MAX_NODES: usize = 64;
 
-/// Maximum number of consecutive znode creations and deletions before this master backs off. A new leader deletes each
-/// znode with a lower sequence number once, which stays below this limit. Reaching the limit suggests that masters keep
-/// deleting each other's znodes.
+/// Maximum number of consecutive znode creations and deletions before this master backs off. A new
+/// leader deletes each znode with a lower sequence number once, which stays below this limit.
+/// Reaching the limit suggests that masters keep deleting each other's znodes.
 const MAX_STEPS: u32 = 2 * MAX_NODES as u32;
 
-/// Timeout for deleting the znode on shutdown. If the deletion times out, the znode expires with the session.
+/// Timeout for deleting the znode on shutdown. If the deletion times out, the znode expires with
+/// the session.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Settings for a master's znode.
 #[derive(Debug, Clone)]
 pub struct AnnouncerSettings {
-    /// The value of `--zk_session_timeout`: a master that does not contact ZooKeeper for this long loses its znode. By
-    /// default the ZooKeeper server limits the timeout to between 2 and 20 times its `tickTime` setting.
+    /// The value of `--zk_session_timeout`: a master that does not contact ZooKeeper for this long
+    /// loses its znode. By default the ZooKeeper server limits the timeout to between 2 and 20
+    /// times its `tickTime` setting.
     pub session_timeout: Duration,
     /// Seed for the backoff jitter.
     pub seed: [u64; 2],
@@ -42,8 +45,8 @@ pub struct AnnouncerSettings {
 /// This master's view of the masters' znodes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct AnnouncerStatus {
-    /// The masters, sorted by the sequence numbers of their znodes, so that the leader is first. `None` while ZooKeeper
-    /// is unreachable.
+    /// The masters, sorted by the sequence numbers of their znodes, so that the leader is first.
+    /// `None` while ZooKeeper is unreachable.
     pub order: Option<Vec<Candidate>>,
     /// The error that keeps this master's znode from its desired state.
     pub problem: Option<String>,
@@ -52,19 +55,19 @@ pub struct AnnouncerStatus {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 struct Requests {
     desired: DesiredState,
-    /// Number of calls to [`Announcer::start_as_leader`]. An increase tells the background task that this master has
-    /// become the leader again.
+    /// Number of calls to [`Announcer::start_as_leader`]. An increase tells the background task
+    /// that this master has become the leader again.
     lead_calls: u64,
-    /// Number of calls to [`Announcer::step_back`]. Each call asks to move this master's znode to the end of the list
-    /// of masters.
+    /// Number of calls to [`Announcer::step_back`]. Each call asks to move this master's znode to
+    /// the end of the list of masters.
     step_back_calls: u64,
 }
 
-/// Announces a master in ZooKeeper with a znode, as Mesos does, so that clients can find the leader. The announcement
-/// has no influence on which master leads.
+/// Announces a master in ZooKeeper with a znode, as Mesos does, so that clients can find the
+/// leader. The announcement has no influence on which master leads.
 ///
-/// Methods such as `lead` and `follow` never wait for ZooKeeper. A background task updates the znode when ZooKeeper is
-/// reachable, and recreates the znode after a session is lost.
+/// Methods such as `lead` and `follow` never wait for ZooKeeper. A background task updates the
+/// znode when ZooKeeper is reachable, and recreates the znode after a session is lost.
 ///
 /// Dropping this handle ends the session, which deletes the znode.
 #[derive(Debug)]
@@ -75,8 +78,8 @@ pub struct Announcer {
 }
 
 impl Announcer {
-    /// Opens a session. The master is announced only after [`lead`](Self::lead) or [`follow`](Self::follow).
-    /// Requires a tokio runtime.
+    /// Opens a session. The master is announced only after [`lead`](Self::lead) or
+    /// [`follow`](Self::follow). Requires a tokio runtime.
     pub fn start(url: ZooKeeperUrl, info: &MasterInfo, settings: AnnouncerSettings) -> Self {
         let (requests, requests_receiver) = watch::channel(Requests::default());
         let (status_sender, status) = watch::channel(AnnouncerStatus::default());
@@ -98,8 +101,8 @@ impl Announcer {
         Announcer { requests, status, task }
     }
 
-    /// Announces this master as the leader. Clients take the znode with the lowest sequence number for the leader, so
-    /// this deletes all znodes with a lower number than this master's znode.
+    /// Announces this master as the leader. Clients take the znode with the lowest sequence number
+    /// for the leader, so this deletes all znodes with a lower number than this master's znode.
     pub fn lead(&self) {
         self.requests.send_modify(|requests| {
             requests.desired = DesiredState::First;
@@ -107,7 +110,8 @@ impl Announcer {
         });
     }
 
-    /// Announces this master as a follower: it keeps a znode, at any position in the list of masters.
+    /// Announces this master as a follower: it keeps a znode, at any position in the list of
+    /// masters.
     pub fn follow(&self) {
         self.requests.send_if_modified(|requests| {
             std::mem::replace(&mut requests.desired, DesiredState::Listed) != DesiredState::Listed
@@ -121,12 +125,14 @@ impl Announcer {
         });
     }
 
-    /// Deletes and recreates this follower's znode, which moves the znode to the end of the list of masters.
+    /// Deletes and recreates this follower's znode, which moves the znode to the end of the list of
+    /// masters.
     pub fn step_back(&self) {
         self.requests.send_modify(|requests| requests.step_back_calls += 1);
     }
 
-    /// Returns a watch on the list of masters in ZooKeeper, and on the current ZooKeeper error, if any.
+    /// Returns a watch on the list of masters in ZooKeeper, and on the current ZooKeeper error, if
+    /// any.
     pub fn status(&self) -> watch::Receiver<AnnouncerStatus> {
         self.status.clone()
     }
@@ -148,12 +154,14 @@ struct AnnouncerTask {
     requests: watch::Receiver<Requests>,
     status: watch::Sender<AnnouncerStatus>,
     announcement: Announcement,
-    /// The value of `requests` that was last passed to `announcement`, the znode's state machine. A difference
-    /// between the two values shows that the [`Announcer`] has made a new request.
+    /// The value of `requests` that was last passed to `announcement`, the znode's state machine. A
+    /// difference between the two values shows that the [`Announcer`] has made a new request.
     handled_requests: Requests,
-    /// The highest-numbered znode that was logged as impossible to delete. Prevents repeated warnings.
+    /// The highest-numbered znode that was logged as impossible to delete. Prevents repeated
+    /// warnings.
     last_logged_stray: Option<NodeName>,
-    /// True if the URL has a password and this session has not yet restricted write access to the masters' path.
+    /// True if the URL has a password and this session has not yet restricted write access to the
+    /// masters' path.
     must_protect: bool,
     started_at: Instant,
     backoff: Backoff,
@@ -168,8 +176,8 @@ impl AnnouncerTask {
             let opened = {
                 let opening = session::open(&self.url, self.session_timeout);
                 tokio::select! {
-                    // Cancel-safe: a ZooKeeper session that is still being opened has created no znodes, so nothing
-                    // needs cleaning up.
+                    // Cancel-safe: a ZooKeeper session that is still being opened has created no
+                    // znodes, so nothing needs cleaning up.
                     opened = opening => opened,
                     () = handle_dropped(&mut self.requests) => return,
                 }
@@ -220,8 +228,8 @@ impl AnnouncerTask {
         }
     }
 
-    /// Reads the masters' znodes. Then creates or deletes one znode to bring this master's znode closer to its desired
-    /// state, or waits for a change if there is nothing to do.
+    /// Reads the masters' znodes. Then creates or deletes one znode to bring this master's znode
+    /// closer to its desired state, or waits for a change if there is nothing to do.
     async fn reconcile_znode(&mut self, client: &Client, steps: &mut u32) -> Result<(), StepError> {
         let requests = *self.requests.borrow_and_update();
         if requests.lead_calls != self.handled_requests.lead_calls {
@@ -233,8 +241,8 @@ impl AnnouncerTask {
         self.handled_requests = requests;
         let Some((nodes, addresses, changed)) = self.read_znodes(client, requests.desired).await?
         else {
-            // The parent znode of the masters' znodes does not exist, and this master currently wants no znode. Leave
-            // the parent missing, and wait for the next request.
+            // The parent znode of the masters' znodes does not exist, and this master currently
+            // wants no znode. Leave the parent missing, and wait for the next request.
             self.publish(AnnouncerStatus { order: Some(Vec::new()), problem: None });
             return match self.requests.changed().await {
                 Ok(()) => Ok(()),
@@ -277,8 +285,8 @@ impl AnnouncerTask {
             Step::Wait { until_mono_ns } => {
                 let until = until_mono_ns.map(|ns| self.started_at + Duration::from_nanos(ns));
                 tokio::select! {
-                    // All arms are cancel-safe: they only wait for a change, and the next call to `reconcile_znode`
-                    // reads the znodes and the requests again.
+                    // All arms are cancel-safe: they only wait for a change, and the next call to
+                    // `reconcile_znode` reads the znodes and the requests again.
                     _ = changed.changed() => Ok(()),
                     () = session::disconnected(client) => {
                         Err(StepError::ZooKeeper(Error::ConnectionLoss))
@@ -293,9 +301,10 @@ impl AnnouncerTask {
         }
     }
 
-    /// Returns the masters' znodes sorted by sequence number, the master address in each znode, and a watcher
-    /// that fires when the list changes. If the parent znode is missing, creates it first. Exception: if
-    /// `desired` is `Absent`, a missing parent is not created and the result is `None`.
+    /// Returns the masters' znodes sorted by sequence number, the master address in each znode, and
+    /// a watcher that fires when the list changes. If the parent znode is missing, creates it
+    /// first. Exception: if `desired` is `Absent`, a missing parent is not created and the result
+    /// is `None`.
     async fn read_znodes(
         &mut self,
         client: &Client,
@@ -342,7 +351,8 @@ impl AnnouncerTask {
         Ok(Some((nodes, addresses, changed)))
     }
 
-    /// Deletes a znode that no master created, because Mesos clients would take that znode for a master.
+    /// Deletes a znode that no master created, because Mesos clients would take that znode for a
+    /// master.
     async fn remove_stray(&mut self, client: &Client, name: NodeName) -> Result<(), Error> {
         let path = self.path_of(&name);
         match client.delete(&path, None).await {
@@ -370,7 +380,8 @@ impl AnnouncerTask {
     async fn remove_own_znodes(&mut self, client: &Client) {
         if let Ok(Some((nodes, _, _))) = self.read_znodes(client, DesiredState::Absent).await {
             for node in nodes.iter().filter(|node| node.owner == ZnodeOwner::CurrentSession) {
-                // Ignore a failed deletion: ZooKeeper deletes the znode anyway when the session ends.
+                // Ignore a failed deletion: ZooKeeper deletes the znode anyway when the session
+                // ends.
                 let _ = client.delete(&self.path_of(&node.name), None).await;
             }
         }
@@ -393,7 +404,8 @@ impl AnnouncerTask {
     }
 
     fn report_error(&self, error: SessionError) {
-        // If ZooKeeper only rejected a request, it is still reachable, so the last known list of masters stays valid.
+        // If ZooKeeper only rejected a request, it is still reachable, so the last known list of
+        // masters stays valid.
         let order = match &error {
             SessionError::Refused(_) => self.status.borrow().order.clone(),
             SessionError::Ended(_) | SessionError::Disconnected(_) => None,
@@ -436,8 +448,8 @@ fn candidates(nodes: &[Node], addresses: Vec<Option<Address>>) -> Vec<Candidate>
     nodes.iter().zip(addresses).map(candidate).collect()
 }
 
-/// Waits until the [`Announcer`] is dropped. Watches a clone of `requests`, so that the caller still sees new requests
-/// as unread.
+/// Waits until the [`Announcer`] is dropped. Watches a clone of `requests`, so that the caller
+/// still sees new requests as unread.
 async fn handle_dropped(requests: &mut watch::Receiver<Requests>) {
     let mut requests = requests.clone();
     while requests.changed().await.is_ok() {}

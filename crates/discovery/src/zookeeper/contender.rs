@@ -13,12 +13,12 @@ use crate::address::Address;
 use crate::election::{Candidate, Effect, Election, ElectionSettings, Input, RaftView};
 use crate::zookeeper_url::ZooKeeperUrl;
 
-/// Tells the master when to campaign (start a raft election) under `--election zookeeper`. A master campaigns when its
-/// znode has the lowest sequence number. If the master cannot win, it recreates its znode with a higher number, so that
-/// the next master campaigns.
+/// Tells the master when to campaign (start a raft election) under `--election zookeeper`. A master
+/// campaigns when its znode has the lowest sequence number. If the master cannot win, it recreates
+/// its znode with a higher number, so that the next master campaigns.
 ///
-/// Clients take the znode with the lowest number for the leader. In this mode the winner already has that znode, so it
-/// does not need to delete the znodes of other masters.
+/// Clients take the znode with the lowest number for the leader. In this mode the winner already
+/// has that znode, so it does not need to delete the znodes of other masters.
 ///
 /// Dropping the contender ends the ZooKeeper session, which deletes the znode.
 #[derive(Debug)]
@@ -29,8 +29,9 @@ pub struct Contender {
     task: JoinHandle<()>,
 }
 
-/// The latest leadership state that raft has reported, and the number of campaigns that this master has lost. The count
-/// is needed because a campaign can start and end before the background task reads the state again.
+/// The latest leadership state that raft has reported, and the number of campaigns that this master
+/// has lost. The count is needed because a campaign can start and end before the background task
+/// reads the state again.
 #[derive(Debug, Clone, Copy, Default)]
 struct RaftReport {
     view: RaftView,
@@ -46,23 +47,23 @@ impl Contender {
         election: ElectionSettings,
     ) -> Self {
         let election = Election::new(election, settings.seed);
-        // Wait two session timeouts before warning that there is no leader: a dead leader's znode stays first until its
-        // session times out.
+        // Wait two session timeouts before warning that there is no leader: a dead leader's znode
+        // stays first until its session times out.
         let warn_after = settings.session_timeout.saturating_mul(2);
         let announcer = Announcer::start(url, info, settings);
         announcer.follow();
         let status = announcer.status();
         let (raft, reports) = watch::channel(RaftReport::default());
-        // This channel tells the master that it is its turn to campaign. One unread signal is enough, so the capacity
-        // is 1 and further signals are dropped.
+        // This channel tells the master that it is its turn to campaign. One unread signal is
+        // enough, so the capacity is 1 and further signals are dropped.
         let (campaign_sender, campaign_signals) = mpsc::channel(1);
         let task =
             tokio::spawn(run_election(election, announcer, reports, campaign_sender, warn_after));
         Contender { raft, campaign_signals, status, task }
     }
 
-    /// Tells the contender that raft's view of the leadership has changed. The caller should report `Leaderless` when
-    /// the leader has sent nothing for an election timeout.
+    /// Tells the contender that raft's view of the leadership has changed. The caller should report
+    /// `Leaderless` when the leader has sent nothing for an election timeout.
     pub fn report_raft_view(&self, view: RaftView) {
         self.raft.send_modify(|report| {
             let is_campaign_over = matches!(view, RaftView::Leaderless | RaftView::Following);
@@ -79,7 +80,8 @@ impl Contender {
         }
     }
 
-    /// Returns a watch on the list of masters in ZooKeeper, and on the current ZooKeeper error, if any.
+    /// Returns a watch on the list of masters in ZooKeeper, and on the current ZooKeeper error, if
+    /// any.
     pub fn status(&self) -> watch::Receiver<AnnouncerStatus> {
         self.status.clone()
     }
@@ -92,7 +94,8 @@ impl Contender {
     }
 }
 
-/// Runs the election. Logs a warning if another znode stays first for `warn_after` while there is no leader.
+/// Runs the election. Logs a warning if another znode stays first for `warn_after` while there is
+/// no leader.
 async fn run_election(
     mut election: Election,
     announcer: Announcer,
@@ -109,7 +112,8 @@ async fn run_election(
     loop {
         let due = election.poll_timeout().map(|ns| started_at + Duration::from_nanos(ns));
         let inputs = tokio::select! {
-            // All arms are cancel-safe: watches keep their value, and an expired deadline stays expired.
+            // All arms are cancel-safe: watches keep their value, and an expired deadline stays
+            // expired.
             changed = status.changed() => match changed {
                 Ok(()) => vec![Input::Candidates(status.borrow_and_update().order.clone())],
                 Err(_) => break,
@@ -167,9 +171,9 @@ async fn run_election(
     announcer.close().await;
 }
 
-/// Converts raft's latest state to inputs for the [`Election`] state machine. A campaign may have started and been lost
-/// since the previous report. In that case a `Campaigning` input comes first, so that the state machine notices the
-/// loss.
+/// Converts raft's latest state to inputs for the [`Election`] state machine. A campaign may have
+/// started and been lost since the previous report. In that case a `Campaigning` input comes first,
+/// so that the state machine notices the loss.
 fn inputs_from(report: RaftReport, seen_lost_campaigns: &mut u64) -> Vec<Input> {
     let missed =
         std::mem::replace(seen_lost_campaigns, report.lost_campaigns) != report.lost_campaigns;

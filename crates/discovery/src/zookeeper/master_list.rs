@@ -13,17 +13,18 @@ use crate::announcement::{self, NodeName};
 use crate::detector::DetectorSettings;
 use crate::zookeeper_url::ZooKeeperUrl;
 
-/// Maximum number of masters in the list; further znodes are ignored. No cluster has this many masters.
+/// Maximum number of masters in the list; further znodes are ignored. No cluster has this many
+/// masters.
 const MAX_NODES: usize = 16;
 
 /// The latest known list of masters.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct MasterList {
-    /// The last non-empty list of masters, leader first. It is kept when all znodes disappear, because after a
-    /// long ZooKeeper outage the znodes expire although the masters still run.
+    /// The last non-empty list of masters, leader first. It is kept when all znodes disappear,
+    /// because after a long ZooKeeper outage the znodes expire although the masters still run.
     pub masters: Vec<Address>,
-    /// True if `masters` comes from the latest read of the znodes. False if that read found no master, so that
-    /// `masters` still holds an older list.
+    /// True if `masters` comes from the latest read of the znodes. False if that read found no
+    /// master, so that `masters` still holds an older list.
     pub is_current: bool,
     /// True once the znodes have been read.
     pub has_read: bool,
@@ -38,7 +39,8 @@ pub(crate) struct MasterList {
 pub(crate) struct MasterListWatcher(watch::Receiver<MasterList>);
 
 impl MasterListWatcher {
-    /// Spawns a task that watches the masters' znodes under `url`. `seed` seeds the jitter of the reconnect backoff.
+    /// Spawns a task that watches the masters' znodes under `url`. `seed` seeds the jitter of the
+    /// reconnect backoff.
     pub fn start(url: ZooKeeperUrl, settings: DetectorSettings, seed: [u64; 2]) -> Self {
         let (sender, receiver) = watch::channel(MasterList::default());
         let watcher = Watcher { url, settings, sender };
@@ -46,8 +48,8 @@ impl MasterListWatcher {
         MasterListWatcher(receiver)
     }
 
-    /// Waits until the first attempt to read the masters' znodes has succeeded or failed, and returns the latest list
-    /// of masters. Cancel-safe.
+    /// Waits until the first attempt to read the masters' znodes has succeeded or failed, and
+    /// returns the latest list of masters. Cancel-safe.
     pub async fn wait_for_first_read(&mut self) -> MasterList {
         let is_known =
             |master_list: &MasterList| master_list.has_read || master_list.problem.is_some();
@@ -76,8 +78,8 @@ impl MasterListWatcher {
             .map(|current| current.clone());
         match result {
             Some(master_list) => master_list,
-            // The watching task has stopped. This should not happen, because that task runs until all receivers are
-            // dropped.
+            // The watching task has stopped. This should not happen, because that task runs until
+            // all receivers are dropped.
             None => std::future::pending().await,
         }
     }
@@ -94,8 +96,8 @@ impl Watcher {
         let closed = async |sender: &watch::Sender<MasterList>| sender.closed().await;
         loop {
             let problem = tokio::select! {
-                // Both arms are cancel-safe. The session is cancelled only when all receivers of the list are gone, and
-                // then this task ends.
+                // Both arms are cancel-safe. The session is cancelled only when all receivers of
+                // the list are gone, and then this task ends.
                 () = closed(&self.sender) => return,
                 problem = self.session(&mut backoff) => problem,
             };
@@ -172,8 +174,8 @@ impl Watcher {
         Ok(())
     }
 
-    /// Returns whether the client may connect to the master at `address`. `path` and `stat` are the path and the
-    /// metadata of the master's znode.
+    /// Returns whether the client may connect to the master at `address`. `path` and `stat` are the
+    /// path and the metadata of the master's znode.
     async fn accepts(
         &self,
         client: &Client,
@@ -188,7 +190,8 @@ impl Watcher {
         protection::verify(client, &self.url, path, stat).await
     }
 
-    /// Publishes the list of masters. `unverified` is the first master that was left out for lack of verification.
+    /// Publishes the list of masters. `unverified` is the first master that was left out for lack
+    /// of verification.
     fn publish_masters(&self, masters: Vec<Address>, unverified: Option<Address>) {
         self.sender.send_if_modified(|master_list| {
             let mut updated = MasterList {

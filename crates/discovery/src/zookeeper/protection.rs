@@ -1,4 +1,5 @@
-//! Restricts changes of the masters' path to ZooKeeper clients that know the password, and verifies that restriction.
+//! Restricts changes of the masters' path to ZooKeeper clients that know the password, and verifies
+//! that restriction.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -8,13 +9,15 @@ use zookeeper_client::{Acl, Acls, AuthId, Client, CreateMode, Error, Permission,
 use crate::announcement::NodeName;
 use crate::zookeeper_url::ZooKeeperUrl;
 
-/// Name of a persistent child znode that keeps an attacker from replacing the masters' path while no master runs.
-/// Without a child, anyone could delete the path: the ACL of a znode's parent controls deletion, and ZooKeeper's root
-/// is open to anyone by default. Mesos creates a child of the same name, so Mesos clients skip it.
+/// Name of a persistent child znode that keeps an attacker from replacing the masters' path while
+/// no master runs. Without a child, anyone could delete the path: the ACL of a znode's parent
+/// controls deletion, and ZooKeeper's root is open to anyone by default. Mesos creates a child of
+/// the same name, so Mesos clients skip it.
 const ANCHOR: &str = "log_replicas";
 
-/// Returns the ACL for new znodes, the same as in Mesos. If the ZooKeeper URL has credentials, anyone can read the
-/// znode but only its creator can change it. Without credentials, anyone has full access.
+/// Returns the ACL for new znodes, the same as in Mesos. If the ZooKeeper URL has credentials,
+/// anyone can read the znode but only its creator can change it. Without credentials, anyone has
+/// full access.
 pub(super) fn acl(url: &ZooKeeperUrl) -> Vec<Acl> {
     match url.user() {
         None => Acls::anyone_all().to_vec(),
@@ -22,8 +25,8 @@ pub(super) fn acl(url: &ZooKeeperUrl) -> Vec<Acl> {
     }
 }
 
-/// Restricts the ACL of the masters' path if anyone may change the path, and creates the `ANCHOR` child. The path must
-/// exist, and `url` must have credentials.
+/// Restricts the ACL of the masters' path if anyone may change the path, and creates the `ANCHOR`
+/// child. The path must exist, and `url` must have credentials.
 pub(super) async fn protect(client: &Client, url: &ZooKeeperUrl) -> Result<(), Error> {
     let (entries, _) = client.get_acl(url.path()).await?;
     if entries.iter().any(lets_anyone_change) {
@@ -54,8 +57,8 @@ async fn restrict(client: &Client, url: &ZooKeeperUrl) -> Result<(), Error> {
             "restricted the ACL of the masters' path in ZooKeeper, because anyone could change \
              that path; changes now need the password in --zk"
         ),
-        // This master may not change the ACL. Return `Ok`, so that it still creates its znode. Otherwise clients would
-        // find only the znodes of an attacker.
+        // This master may not change the ACL. Return `Ok`, so that it still creates its znode.
+        // Otherwise clients would find only the znodes of an attacker.
         Err(Error::NoAuth) => {
             tracing::error!(
                 zookeeper = %url,
@@ -67,11 +70,13 @@ async fn restrict(client: &Client, url: &ZooKeeperUrl) -> Result<(), Error> {
         }
         Err(error) => return Err(error),
     }
-    // Delete the existing znodes, because anyone may have created them. Masters that know the password recreate theirs.
+    // Delete the existing znodes, because anyone may have created them. Masters that know the
+    // password recreate theirs.
     let names = client.list_children(url.path()).await?;
     for name in names.iter().filter(|name| *name == ANCHOR || NodeName::parse(name).is_some()) {
         match client.delete(&format!("{}/{name}", url.path()), None).await {
-            // Ignore `NotEmpty`: a znode with children is persistent, so it does not count as a master.
+            // Ignore `NotEmpty`: a znode with children is persistent, so it does not count as a
+            // master.
             Ok(()) | Err(Error::NoNode | Error::NotEmpty) => {}
             Err(error) => return Err(error),
         }
@@ -79,13 +84,14 @@ async fn restrict(client: &Client, url: &ZooKeeperUrl) -> Result<(), Error> {
     Ok(())
 }
 
-/// Returns whether only the password of `url` can change the masters' path and the master's znode at `path`.
-/// `stat_at_read` is the znode's metadata from the time when its content was read.
+/// Returns whether only the password of `url` can change the masters' path and the master's znode
+/// at `path`. `stat_at_read` is the znode's metadata from the time when its content was read.
 ///
-/// Returns false if `url` has no password. Without a password, the client cannot tell the masters' ACL from the ACL of
-/// an attacker who has locked the path with another password, because ZooKeeper hides the password hashes in ACLs. The
-/// parents of the path need no check: an attacker who replaces the path does not know the hash of the masters'
-/// password, and so cannot create the expected ACL.
+/// Returns false if `url` has no password. Without a password, the client cannot tell the masters'
+/// ACL from the ACL of an attacker who has locked the path with another password, because ZooKeeper
+/// hides the password hashes in ACLs. The parents of the path need no check: an attacker who
+/// replaces the path does not know the hash of the masters' password, and so cannot create the
+/// expected ACL.
 pub(super) async fn verify(
     client: &Client,
     url: &ZooKeeperUrl,
@@ -109,8 +115,8 @@ fn auth_id(url: &ZooKeeperUrl) -> Option<AuthId> {
     Some(AuthId::new("digest", &format!("{}:{}", url.user()?, STANDARD.encode(hash))))
 }
 
-/// Returns whether an ACL allows changes by `owner` alone. A read-only ACL does not count, because anyone can create
-/// such an ACL.
+/// Returns whether an ACL allows changes by `owner` alone. A read-only ACL does not count, because
+/// anyone can create such an ACL.
 fn is_owned_by(entries: &[Acl], owner: &AuthId) -> bool {
     let mut writers = entries.iter().filter(|entry| allows_changes(entry)).peekable();
     writers.peek().is_some() && writers.all(|entry| entry.auth_id() == owner)

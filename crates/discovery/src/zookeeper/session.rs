@@ -7,8 +7,8 @@ use zookeeper_client::{Client, Error, SessionState, Stat};
 
 use crate::zookeeper_url::ZooKeeperUrl;
 
-/// Backoff for reconnecting to ZooKeeper. ZooKeeper may be back immediately, or only after it has elected a new leader
-/// of its own.
+/// Backoff for reconnecting to ZooKeeper. ZooKeeper may be back immediately, or only after it has
+/// elected a new leader of its own.
 pub(super) const PAUSES: Pauses =
     Pauses { first: Duration::from_millis(50), longest: Duration::from_secs(5) };
 
@@ -21,9 +21,9 @@ pub(super) async fn open(url: &ZooKeeperUrl, timeout: Duration) -> Result<Client
     connector.connect(&url.servers_text()).await
 }
 
-/// Reads a master's znode. Returns `None` if the znode is gone, unreadable or persistent. Mezzo and Mesos masters
-/// create only readable, ephemeral znodes. A persistent znode must not count as a master, because it never expires and
-/// cannot be deleted while it has a child.
+/// Reads a master's znode. Returns `None` if the znode is gone, unreadable or persistent. Mezzo and
+/// Mesos masters create only readable, ephemeral znodes. A persistent znode must not count as a
+/// master, because it never expires and cannot be deleted while it has a child.
 pub(super) async fn read_ephemeral(
     client: &Client,
     path: &str,
@@ -93,7 +93,8 @@ fn access_denied_message(url: &ZooKeeperUrl) -> String {
     }
 }
 
-/// Waits until the client has reconnected to ZooKeeper, or until its session has ended. Cancel-safe.
+/// Waits until the client has reconnected to ZooKeeper, or until its session has ended.
+/// Cancel-safe.
 pub(super) async fn reconnected_or_ended(client: &Client) {
     let mut states = client.state_watcher();
     let mut state = states.state();

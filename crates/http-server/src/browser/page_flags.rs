@@ -1,4 +1,5 @@
-//! Flags that control browser access to a daemon. Also determines the host names that the daemon accepts.
+//! Flags that control browser access to a daemon. Also determines the host names that the daemon
+//! accepts.
 
 use std::net::IpAddr;
 
@@ -9,8 +10,9 @@ use crate::browser::web_pages::PageRules;
 /// Flags that control which requests from web browsers the server accepts.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct PageFlags {
-    /// Additional host names of this server, such as mesos.example.org,leader.mesos. Without TLS, requests for
-    /// other names are refused; IP addresses, localhost and --hostname are always accepted.
+    /// Additional host names of this server, such as mesos.example.org,leader.mesos. Without TLS,
+    /// requests for other names are refused; IP addresses, localhost and --hostname are always
+    /// accepted.
     #[arg(
         long,
         alias = "allowed_hosts",
@@ -21,22 +23,22 @@ pub struct PageFlags {
     )]
     pub allowed_hosts: Vec<String>,
 
-    /// Enable JSONP responses (`?jsonp=NAME`), as in Mesos. Any web page opened in a browser can then read the
-    /// responses.
+    /// Enable JSONP responses (`?jsonp=NAME`), as in Mesos. Any web page opened in a browser can
+    /// then read the responses.
     #[arg(long, env = "MEZZO_JSONP", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub jsonp: bool,
 }
 
 impl PageFlags {
-    /// Returns the rules for a server that listens on `ip`. `own_names` lists the server's host names, each with
-    /// or without a port.
+    /// Returns the rules for a server that listens on `ip`. `own_names` lists the server's host
+    /// names, each with or without a port.
     pub fn rules<'a>(&self, ip: IpAddr, own_names: impl IntoIterator<Item = &'a str>) -> PageRules {
         let own_names = own_names.into_iter().map(|name| match name.parse::<Authority>() {
             Ok(authority) => authority.host().to_owned(),
             Err(_) => name.to_owned(),
         });
-        // Accept this machine's host names too, unless the server listens on loopback. Clients do not use those names
-        // to reach a loopback address.
+        // Accept this machine's host names too, unless the server listens on loopback. Clients do
+        // not use those names to reach a loopback address.
         let machine = if ip.is_loopback() { Vec::new() } else { machine_names() };
         let names = own_names.chain(machine).chain(self.allowed_hosts.iter().cloned());
         PageRules::new(names, self.jsonp)
@@ -59,16 +61,17 @@ fn host_name(text: &str) -> Result<String, String> {
     }
 }
 
-/// Returns this machine's host names according to its local configuration. The server accepts these names in the `Host`
-/// header, because clients often use them even if the operator has not set `--hostname`.
+/// Returns this machine's host names according to its local configuration. The server accepts these
+/// names in the `Host` header, because clients often use them even if the operator has not set
+/// `--hostname`.
 fn machine_names() -> Vec<String> {
     // Ignore unreadable files; the operator can still use `--allowed-hosts`.
     let read = |path| std::fs::read_to_string(path).unwrap_or_default();
     names_in(&read("/proc/sys/kernel/hostname"), &read("/etc/hosts"), &read("/etc/resolv.conf"))
 }
 
-/// Returns the host name, the host name in each search domain of `/etc/resolv.conf`, and its aliases in
-/// `/etc/hosts`, such as `127.0.1.1 m1.example.org m1`.
+/// Returns the host name, the host name in each search domain of `/etc/resolv.conf`, and its
+/// aliases in `/etc/hosts`, such as `127.0.1.1 m1.example.org m1`.
 fn names_in(hostname: &str, hosts: &str, resolv_conf: &str) -> Vec<String> {
     let hostname = hostname.trim();
     let lines = hosts.lines().filter_map(|line| line.split('#').next());

@@ -1,15 +1,18 @@
 //! Protection against malicious web pages.
 //!
-//! A browser can reach ports on its own machine and network that the author of a page cannot reach. Two attacks exploit
-//! this. The server detects both from request headers that a page cannot change:
+//! A browser can reach ports on its own machine and network that the author of a page cannot reach.
+//! Two attacks exploit this. The server detects both from request headers that a page cannot
+//! change:
 //!
-//! - **DNS rebinding:** the attacker's host name suddenly resolves to the daemon's address. The browser then
-//!   treats the daemon as part of that site, so the page can send any request and read the response. `Host`
-//!   still names the site.
-//! - **Cross-site requests:** forms, images and scripts can send requests to any address. The page cannot read
-//!   the response, but the request may have side effects. `Sec-Fetch-Site` and `Origin` identify the site.
+//! - **DNS rebinding:** the attacker's host name suddenly resolves to the daemon's address. The
+//!   browser then treats the daemon as part of that site, so the page can send any request and read
+//!   the response. `Host` still names the site.
+//! - **Cross-site requests:** forms, images and scripts can send requests to any address. The page
+//!   cannot read the response, but the request may have side effects. `Sec-Fetch-Site` and `Origin`
+//!   identify the site.
 //!
-//! Other clients send neither `Sec-Fetch-Site` nor `Origin`, so only the `Host` rule applies to them.
+//! Other clients send neither `Sec-Fetch-Site` nor `Origin`, so only the `Host` rule applies to
+//! them.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -25,7 +28,8 @@ use crate::query::query_value;
 /// Maximum length of an unknown host name in an error message.
 const NAME_CHARACTERS_MAX: usize = 253;
 
-/// The rules that decide which requests from web pages a port answers. Clones share the list of host names.
+/// The rules that decide which requests from web pages a port answers. Clones share the list of
+/// host names.
 #[derive(Debug, Clone, Default)]
 pub struct PageRules {
     names: Arc<[String]>,
@@ -58,31 +62,32 @@ pub enum PageError {
 }
 
 impl PageRules {
-    /// Creates rules that accept `names` in addition to `localhost` and IP addresses. `allows_jsonp` lets pages of
-    /// other sites read responses as scripts.
+    /// Creates rules that accept `names` in addition to `localhost` and IP addresses.
+    /// `allows_jsonp` lets pages of other sites read responses as scripts.
     pub fn new(names: impl IntoIterator<Item = String>, allows_jsonp: bool) -> PageRules {
         PageRules { names: names.into_iter().collect(), allows_jsonp }
     }
 
     /// Decides whether a request is answered.
     ///
-    /// On an encrypted connection every host name is accepted. The browser has already checked the name against the
-    /// server's certificate, which does not name the attacker's site.
+    /// On an encrypted connection every host name is accepted. The browser has already checked the
+    /// name against the server's certificate, which does not name the attacker's site.
     ///
     /// # Errors
     /// A web page of another site may have sent the request.
     pub fn check<B>(&self, request: &Request<B>, is_encrypted: bool) -> Result<(), PageError> {
         let headers = request.headers();
         let host = host(headers)?;
-        // HTTP/2 sends the host name in `:authority`, which becomes part of the request's URI. HTTP/1.1 may send the
-        // name both in the URI and in `Host`, so check both places.
+        // HTTP/2 sends the host name in `:authority`, which becomes part of the request's URI.
+        // HTTP/1.1 may send the name both in the URI and in `Host`, so check both places.
         let authorities = || request.uri().authority().into_iter().chain(&host);
         if let Some(unknown) =
             authorities().find(|name| !is_encrypted && !self.is_known_host(name.host()))
         {
-            // Truncate the host name to the maximum DNS name length, because the error response repeats it. A 60 KB
-            // name would make the response too large for the socket buffers. A peer that does not read could then keep
-            // that response, and its next request, in the server's memory.
+            // Truncate the host name to the maximum DNS name length, because the error response
+            // repeats it. A 60 KB name would make the response too large for the socket buffers. A
+            // peer that does not read could then keep that response, and its next request, in the
+            // server's memory.
             let name = unknown.host().chars().take(NAME_CHARACTERS_MAX).collect();
             return Err(PageError::UnknownHost(name));
         }
@@ -91,20 +96,24 @@ impl PageRules {
             return Err(PageError::Jsonp);
         }
         let is_trusted_origin = match (headers.get("sec-fetch-site"), headers.get(header::ORIGIN)) {
-            // `none` means that the user entered the URL, or that the browser prefetches it. The user may also have
-            // opened an attacker's link from an email and been redirected, so refuse a GET with side effects.
+            // `none` means that the user entered the URL, or that the browser prefetches it. The
+            // user may also have opened an attacker's link from an email and been redirected, so
+            // refuse a GET with side effects.
             (Some(site), _) if site == "none" => !changes_log_level(request),
-            // Refuse `same-site`, which includes pages on other ports of this host, because a task may serve those.
+            // Refuse `same-site`, which includes pages on other ports of this host, because a task
+            // may serve those.
             (Some(site), _) => site == "same-origin",
-            // Browsers omit `Sec-Fetch-Site` on unencrypted requests to other machines, so compare `Origin` instead.
+            // Browsers omit `Sec-Fetch-Site` on unencrypted requests to other machines, so compare
+            // `Origin` instead.
             (None, Some(origin)) => authorities().next().is_some_and(|name| {
                 origin.to_str().is_ok_and(|origin| is_same_origin(origin, name))
             }),
-            // Neither `Sec-Fetch-Site` nor `Origin` is present. The request comes from a client that is not a browser,
-            // or from a web page that loads an image. Refuse a browser's request in two cases:
+            // Neither `Sec-Fetch-Site` nor `Origin` is present. The request comes from a client
+            // that is not a browser, or from a web page that loads an image. Refuse a browser's
+            // request in two cases:
             // - It is a GET with side effects.
-            // - It names an alias of loopback such as 0.0.0.0. A page can use such an alias to reach this machine
-            //   without the browser adding `Sec-Fetch-Site`.
+            // - It names an alias of loopback such as 0.0.0.0. A page can use such an alias to
+            //   reach this machine without the browser adding `Sec-Fetch-Site`.
             (None, None) => {
                 let is_disguised = || authorities().any(|name| is_loopback_alias(name.host()));
                 !(is_browser(headers) && (changes_log_level(request) || is_disguised()))
@@ -114,8 +123,8 @@ impl PageRules {
         let is_read = request.method() == Method::GET
             && !changes_log_level(request)
             && !headers.contains_key(header::UPGRADE);
-        // Allow a user to follow a link: the browser shows the response to the user, and the page with the link
-        // cannot read it.
+        // Allow a user to follow a link: the browser shows the response to the user, and the page
+        // with the link cannot read it.
         let has_header =
             |name: &str, value: &str| headers.get(name).is_some_and(|found| found == value);
         let is_link =
@@ -128,10 +137,11 @@ impl PageRules {
         }
     }
 
-    /// Returns whether `host` is an IP address or a name of this server, and so cannot be the name of an attacker's
-    /// site.
+    /// Returns whether `host` is an IP address or a name of this server, and so cannot be the name
+    /// of an attacker's site.
     fn is_known_host(&self, host: &str) -> bool {
-        // Go clients use `http://:PORT` for their own machine. Browsers reject that URL, but accept `http://.:PORT`.
+        // Go clients use `http://:PORT` for their own machine. Browsers reject that URL, but accept
+        // `http://.:PORT`.
         if host.is_empty() {
             return true;
         }
@@ -143,22 +153,24 @@ impl PageRules {
     }
 }
 
-/// Returns whether the request sets the log level. As in Mesos, this is the only GET request with side effects.
+/// Returns whether the request sets the log level. As in Mesos, this is the only GET request with
+/// side effects.
 fn changes_log_level<B>(request: &Request<B>) -> bool {
     let uri = request.uri();
     uri.path().trim_end_matches('/').ends_with("/logging/toggle")
         && query_value(uri.query(), "level").is_some()
 }
 
-/// Returns whether `host` is an address such as `0.0.0.0` or `[::ffff:127.0.0.1]`. These addresses reach the browser's
-/// own machine, but browsers do not treat them as loopback addresses.
+/// Returns whether `host` is an address such as `0.0.0.0` or `[::ffff:127.0.0.1]`. These addresses
+/// reach the browser's own machine, but browsers do not treat them as loopback addresses.
 fn is_loopback_alias(host: &str) -> bool {
     let Ok(address) = host.trim_matches(['[', ']']).parse::<IpAddr>() else { return false };
     let canonical = address.to_canonical();
     canonical.is_unspecified() || (canonical.is_loopback() && canonical != address)
 }
 
-/// Returns whether `User-Agent` names a browser. A page cannot change that header for images and forms.
+/// Returns whether `User-Agent` names a browser. A page cannot change that header for images and
+/// forms.
 fn is_browser(headers: &HeaderMap) -> bool {
     headers.get(header::USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"Mozilla/"))
 }
@@ -177,9 +189,11 @@ fn host(headers: &HeaderMap) -> Result<Option<Authority>, PageError> {
         .map_err(|_| PageError::MalformedHost)
 }
 
-/// Returns whether `Origin`, such as `http://localhost:5050`, names the host and port that the request was sent to.
+/// Returns whether `Origin`, such as `http://localhost:5050`, names the host and port that the
+/// request was sent to.
 fn is_same_origin(origin: &str, target: &Authority) -> bool {
-    // Browsers send `Origin: null` for a page that hides its origin; such a page counts as another site.
+    // Browsers send `Origin: null` for a page that hides its origin; such a page counts as another
+    // site.
     let Ok(origin) = origin.parse::<Uri>() else { return false };
     let (Some(scheme), Some(authority)) = (origin.scheme_str(), origin.authority()) else {
         return false;
@@ -207,7 +221,8 @@ impl PageError {
 mod tests {
     use super::*;
 
-    /// Checks a request (`METHOD URI`, then one header per line) for a server named `m1.example.org`.
+    /// Checks a request (`METHOD URI`, then one header per line) for a server named
+    /// `m1.example.org`.
     fn decide(request: &str, jsonp: bool, is_encrypted: bool) -> Result<(), PageError> {
         let mut lines = request.lines();
         let (method, uri) = lines.next().and_then(|line| line.split_once(' ')).expect("a request");
@@ -249,7 +264,8 @@ mod tests {
             ("GET /state\nHost: m1", unknown("m1")),
             ("GET /state\nHost: localhost\nHost: localhost", Err(PageError::SeveralHosts)),
             ("GET /state\nHost: a b", Err(PageError::MalformedHost)),
-            // HTTP/2 requests, which name the host in the URI, with and without an additional `Host` header.
+            // HTTP/2 requests, which name the host in the URI, with and without an additional
+            // `Host` header.
             ("POST http://m1.example.org:5050/mezzo.v1.master.Operator/Invoke", Ok(())),
             ("POST http://evil.example/api/v1", unknown("evil.example")),
             ("POST http://localhost/api/v1\nHost: evil.example", unknown("evil.example")),
@@ -269,7 +285,8 @@ mod tests {
             ("Content-Type: application/x-www-form-urlencoded", true),
             ("Sec-Fetch-Site: none", true),
             ("Sec-Fetch-Site: same-origin", true),
-            // A proxy has changed `Host`, so it differs from `Origin`, but `Sec-Fetch-Site` is unchanged.
+            // A proxy has changed `Host`, so it differs from `Origin`, but `Sec-Fetch-Site` is
+            // unchanged.
             ("Sec-Fetch-Site: same-origin\nOrigin: https://mezzo.example.org", true),
             ("Sec-Fetch-Site: same-site", false),
             ("Sec-Fetch-Site: cross-site\nOrigin: http://localhost:5050", false),
@@ -295,8 +312,9 @@ mod tests {
             let result = decide(&format!("{request}\n{host}\n{link}"), false, false);
             assert_eq!(result.is_ok(), is_answered, "{request}");
         }
-        // A web page tries to change the log level by loading the URL as an image. The browser sends neither `Origin`
-        // nor `Sec-Fetch-Site`, so only `User-Agent` distinguishes the request from curl's.
+        // A web page tries to change the log level by loading the URL as an image. The browser
+        // sends neither `Origin` nor `Sec-Fetch-Site`, so only `User-Agent` distinguishes the
+        // request from curl's.
         let toggle = "GET /master/logging/toggle?level=1\nHost: 10.0.0.1\nUser-Agent: ";
         let image = format!("{toggle}Mozilla/5.0 (X11)");
         assert_eq!(decide(&image, false, false), Err(PageError::OtherSite));
@@ -323,8 +341,8 @@ mod tests {
         }
     }
 
-    /// If browsers could reach the daemon at an address such as `0.0.0.0`, a web page could load a `/files` URL as an
-    /// image, and learn from the `onload` event whether a file exists.
+    /// If browsers could reach the daemon at an address such as `0.0.0.0`, a web page could load a
+    /// `/files` URL as an image, and learn from the `onload` event whether a file exists.
     #[test]
     fn refuses_browser_requests_to_aliases_of_loopback() {
         for host in ["0.0.0.0", "[::]", "[::ffff:7f00:1]", "[::ffff:0:0]"] {

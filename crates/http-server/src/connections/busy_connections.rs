@@ -1,12 +1,13 @@
 //! Fair scheduling of connections that are always busy.
 //!
-//! tokio polls all connections in turn on a few threads. A hundred clients that pipeline requests would delay
-//! all other work by a hundred polls. That includes messages between masters, so the leader could lose
-//! leadership. Connections whose last poll was long are therefore limited to half of the threads.
+//! tokio polls all connections in turn on a few threads. A hundred clients that pipeline requests
+//! would delay all other work by a hundred polls. That includes messages between masters, so the
+//! leader could lose leadership. Connections whose last poll was long are therefore limited to half
+//! of the threads.
 //!
-//! Thousands of idle connections can also become busy at the same moment, for example by all starting a TLS handshake.
-//! Their last polls were short, so the rule above would miss them. During a burst of long polls, the limit therefore
-//! applies to all connections.
+//! Thousands of idle connections can also become busy at the same moment, for example by all
+//! starting a TLS handshake. Their last polls were short, so the rule above would miss them. During
+//! a burst of long polls, the limit therefore applies to all connections.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -20,13 +21,14 @@ use http::Extensions;
 use tokio::sync::Semaphore;
 use tokio_util::sync::PollSemaphore;
 
-/// A connection counts as busy if its last poll took at least this long. A single typical request takes less.
+/// A connection counts as busy if its last poll took at least this long. A single typical request
+/// takes less.
 ///
 /// Connections between masters never count as busy.
 const LONG_POLL: Duration = Duration::from_micros(200);
 
-/// Time for which slow `Future::poll` calls (see `LONG_POLL`) may run back to back. After that, each call needs a
-/// permit.
+/// Time for which slow `Future::poll` calls (see `LONG_POLL`) may run back to back. After that,
+/// each call needs a permit.
 const BURST: Duration = Duration::from_millis(25);
 
 static BURSTS: LazyLock<Bursts> = LazyLock::new(Bursts::new);
@@ -36,8 +38,8 @@ static PERMITS: LazyLock<Arc<Semaphore>> = LazyLock::new(|| {
     Arc::new(Semaphore::new((threads / 2).max(1)))
 });
 
-/// Detects bursts of long polls that ran without a permit. This is a leaky bucket, which fills up when such polls take
-/// more than half of the elapsed time.
+/// Detects bursts of long polls that ran without a permit. This is a leaky bucket, which fills up
+/// when such polls take more than half of the elapsed time.
 struct Bursts {
     start: Instant,
     /// The time at which the bucket will be empty, in nanoseconds since `start`.
@@ -63,14 +65,14 @@ fn nanoseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// A flag that exempts a connection from the limit on how many busy connections are polled at once. The server adds
-/// this flag to each request's extensions.
+/// A flag that exempts a connection from the limit on how many busy connections are polled at once.
+/// The server adds this flag to each request's extensions.
 #[derive(Debug, Clone, Default)]
 pub struct Priority(Arc<AtomicBool>);
 
 impl Priority {
-    /// Exempts a connection from the limit on how many busy connections are polled at once. `extensions` are the
-    /// extensions of any request on that connection.
+    /// Exempts a connection from the limit on how many busy connections are polled at once.
+    /// `extensions` are the extensions of any request on that connection.
     pub fn raise(extensions: &Extensions) {
         if let Some(Self(is_raised)) = extensions.get() {
             is_raised.store(true, Ordering::Relaxed);
@@ -82,9 +84,9 @@ impl Priority {
     }
 }
 
-/// Polls `serving`, the future of a connection, so that busy connections cannot occupy all runtime threads.
-/// After a poll of at least [`LONG_POLL`], the next poll needs a permit from a semaphore that all connections
-/// share. During a burst of long polls, every poll needs a permit.
+/// Polls `serving`, the future of a connection, so that busy connections cannot occupy all runtime
+/// threads. After a poll of at least [`LONG_POLL`], the next poll needs a permit from a semaphore
+/// that all connections share. During a burst of long polls, every poll needs a permit.
 pub(crate) async fn share_threads<F: Future + Unpin>(
     mut serving: F,
     priority: Priority,
@@ -93,9 +95,9 @@ pub(crate) async fn share_threads<F: Future + Unpin>(
     let (mut needs_permit, mut held_permit) = (false, None);
     let output = poll_fn(|context| {
         drop(held_permit.take());
-        // Use `|=`, so that a connection that has queued for a permit keeps asking even after the burst has ended.
-        // Otherwise the semaphore would assign the connection a permit that is never used or returned, and other
-        // connections would wait for that permit.
+        // Use `|=`, so that a connection that has queued for a permit keeps asking even after the
+        // burst has ended. Otherwise the semaphore would assign the connection a permit that is
+        // never used or returned, and other connections would wait for that permit.
         needs_permit |= !priority.is_raised() && BURSTS.is_full(Instant::now());
         let permit = if needs_permit { ready!(permits.poll_acquire(context)) } else { None };
         let began = Instant::now();
@@ -107,8 +109,9 @@ pub(crate) async fn share_threads<F: Future + Unpin>(
             BURSTS.record(ended, ended - began);
         }
         if was_long && permit.is_some() {
-            // Yield to the runtime, but keep the permit until this connection's next poll. All other ready tasks thus
-            // get to run before the permit passes to another busy connection.
+            // Yield to the runtime, but keep the permit until this connection's next poll. All
+            // other ready tasks thus get to run before the permit passes to another busy
+            // connection.
             held_permit = permit;
             context.waker().wake_by_ref();
         }
@@ -116,7 +119,8 @@ pub(crate) async fn share_threads<F: Future + Unpin>(
     })
     .await;
     if held_permit.is_some() {
-        // The last poll was long too, so the other ready tasks must also run before this permit is returned.
+        // The last poll was long too, so the other ready tasks must also run before this permit is
+        // returned.
         tokio::task::yield_now().await;
     }
     output
@@ -145,8 +149,8 @@ mod tests {
                 });
                 tokio::spawn(share_threads(busy, Priority::default()));
             }
-            // This task starts only after every connection was polled once. Those first polls may not be throttled, so
-            // they must not be counted.
+            // This task starts only after every connection was polled once. Those first polls may
+            // not be throttled, so they must not be counted.
             let other = tokio::spawn(async {
                 let before = BUSY_POLLS.load(Ordering::Relaxed);
                 let mut polls = 0;
@@ -164,7 +168,8 @@ mod tests {
         assert!(polls <= POLLS * (threads + 1), "{polls} turns of busy connections");
     }
 
-    /// Regression test: 1500 simultaneous TLS handshakes kept a leader from its heartbeats until it was deposed.
+    /// Regression test: 1500 simultaneous TLS handshakes kept a leader from its heartbeats until it
+    /// was deposed.
     #[test]
     fn connections_that_become_busy_together_delay_other_tasks_by_few_polls() {
         const CONNECTIONS: usize = 1000;

@@ -1,7 +1,8 @@
 //! A socket with read and write timeouts.
 //!
-//! hyper's header timeout is not used, for two reasons. First, it keeps running between requests. Second, it starts
-//! only once the protocol is known, so a peer that sends nothing would never time out.
+//! hyper's header timeout is not used, for two reasons. First, it keeps running between requests.
+//! Second, it starts only once the protocol is known, so a peer that sends nothing would never time
+//! out.
 
 use std::io;
 use std::pin::Pin;
@@ -25,12 +26,12 @@ use crate::memory::unread_responses::{ConnectionMemory, MemoryGauge};
 /// Start of the HTTP/2 preface; long enough to detect the protocol.
 const HTTP2_PREFIX: &[u8] = b"PRI * H";
 
-/// An incomplete request of up to this many bytes does not count against the memory limit. hyper's buffer has this size
-/// even for a typical request.
+/// An incomplete request of up to this many bytes does not count against the memory limit. hyper's
+/// buffer has this size even for a typical request.
 const FREE_HEAD_BYTES: usize = 16 * 1024;
 
-/// Maximum number of received bytes that an idle HTTP/2 connection can keep in memory. Each of the hundred entries of
-/// its HPACK table can refer to a different read buffer of the `h2` crate.
+/// Maximum number of received bytes that an idle HTTP/2 connection can keep in memory. Each of the
+/// hundred entries of its HPACK table can refer to a different read buffer of the `h2` crate.
 const HPACK_BYTES_MAX: usize = 4 << 20;
 
 /// Response to an HTTP/1.1 request that times out.
@@ -61,14 +62,15 @@ pub(crate) struct Connection {
 
 #[derive(Debug)]
 struct ReadState {
-    /// Bytes received since the connection opened or last became idle. On HTTP/1.1, these are the start of the next
-    /// request's headers.
+    /// Bytes received since the connection opened or last became idle. On HTTP/1.1, these are the
+    /// start of the next request's headers.
     head_bytes: usize,
     /// The first bytes of the connection, used to detect the protocol.
     prefix: [u8; HTTP2_PREFIX.len()],
     prefix_length: usize,
-    /// The connection's request count when the idle timeout was last started. If the count has grown and no request is
-    /// in progress, the connection has become idle again, and the idle timeout restarts.
+    /// The connection's request count when the idle timeout was last started. If the count has
+    /// grown and no request is in progress, the connection has become idle again, and the idle
+    /// timeout restarts.
     requests: u64,
 }
 
@@ -133,17 +135,17 @@ impl Connection {
         }
     }
 
-    /// Counts the buffer of an incomplete request against the connection's memory. hyper holds the bytes
-    /// received so far plus `spare_bytes` of free space. Without this count, peers could exhaust memory with
-    /// large requests that they never finish.
+    /// Counts the buffer of an incomplete request against the connection's memory. hyper holds the
+    /// bytes received so far plus `spare_bytes` of free space. Without this count, peers could
+    /// exhaust memory with large requests that they never finish.
     fn count_incomplete(&self, spare_bytes: usize) {
         let is_head = !self.permit.is_busy() && !self.is_http2();
         self.incomplete_gauge
             .set(spare_bytes + if is_head { self.read_state.head_bytes } else { 0 });
     }
 
-    /// Counts what the HPACK table of an unauthenticated peer may keep in memory. The estimate is far too high for
-    /// ordinary clients, so authenticated peers are exempt.
+    /// Counts what the HPACK table of an unauthenticated peer may keep in memory. The estimate is
+    /// far too high for ordinary clients, so authenticated peers are exempt.
     fn count_hpack(&mut self, received: usize) {
         self.hpack_bytes = (self.hpack_bytes + received).min(HPACK_BYTES_MAX);
         self.hpack_gauge.set(if self.permit.is_unauthenticated() { self.hpack_bytes } else { 0 });
@@ -157,8 +159,8 @@ impl Connection {
         HTTP2_PREFIX.starts_with(&self.read_state.prefix[..self.read_state.prefix_length])
     }
 
-    /// Updates the read timeout: stops it while a request is in progress, and starts the idle timeout once all requests
-    /// are answered.
+    /// Updates the read timeout: stops it while a request is in progress, and starts the idle
+    /// timeout once all requests are answered.
     fn update_read_deadline(&mut self) {
         let requests = self.permit.requests();
         if self.permit.is_busy() {
@@ -234,8 +236,8 @@ impl AsyncRead for Connection {
             this.request_frames.received(received)?;
             this.count_hpack(received.len());
         }
-        // Start the header timeout when the next HTTP/1.1 request begins to arrive. On HTTP/2, new bytes need not
-        // belong to a request: they may acknowledge a ping, for example.
+        // Start the header timeout when the next HTTP/1.1 request begins to arrive. On HTTP/2, new
+        // bytes need not belong to a request: they may acknowledge a ping, for example.
         let starts_request = is_first_read && this.permit.requests() > 0 && !this.is_http2();
         if starts_request && !this.permit.is_busy() {
             this.read_deadline.start(Instant::now() + this.limits.head);
@@ -245,8 +247,8 @@ impl AsyncRead for Connection {
 }
 
 impl Connection {
-    /// Discards the `length` bytes of a response to a one-way request if the peer has disconnected. After a write
-    /// error, hyper would drop the requests that it has not handled yet.
+    /// Discards the `length` bytes of a response to a one-way request if the peer has disconnected.
+    /// After a write error, hyper would drop the requests that it has not handled yet.
     fn ignore_disconnect(&self, result: io::Result<usize>, length: usize) -> io::Result<usize> {
         result.or_else(|error| if self.permit.is_one_way() { Ok(length) } else { Err(error) })
     }
@@ -343,8 +345,8 @@ mod tests {
         let unread_data = UnreadData::new(Arc::clone(&memory));
         let mut connection =
             Connection::new(Either::Left(stream), limits, permit, memory, unread_data);
-        // This test does not set `TCP_USER_TIMEOUT`, so the error must come from the write timeout of `Connection` and
-        // not from the kernel.
+        // This test does not set `TCP_USER_TIMEOUT`, so the error must come from the write timeout
+        // of `Connection` and not from the kernel.
         let error = loop {
             match connection.write(&[7; 64 * 1024]).await {
                 Ok(_) => {}

@@ -14,8 +14,8 @@ use crate::connections::eviction::EvictionQueue;
 use crate::connections::shares::Shares;
 use crate::limits::REPORT_PAUSE;
 
-/// Divisor of the connection limit. Each principal may keep `limit / PROTECTED_SHARE` active connections, which are
-/// never closed to make room for new connections.
+/// Divisor of the connection limit. Each principal may keep `limit / PROTECTED_SHARE` active
+/// connections, which are never closed to make room for new connections.
 const PROTECTED_SHARE: usize = 16;
 
 /// Counts and limits the connections of one port. Clones share the state.
@@ -27,8 +27,8 @@ pub struct ConnectionLimiter {
 #[derive(Debug)]
 struct Shared {
     limit: usize,
-    /// True if the port requires authentication. At the connection limit, unauthenticated connections are then closed
-    /// first.
+    /// True if the port requires authentication. At the connection limit, unauthenticated
+    /// connections are then closed first.
     needs_authentication: bool,
     table: Mutex<Table>,
     open: AtomicUsize,
@@ -49,9 +49,10 @@ struct Table {
 impl ConnectionLimiter {
     /// Creates a limiter for `limit` concurrent connections.
     ///
-    /// Set `needs_authentication` if every client that needs a long-lived stream must authenticate. At the limit,
-    /// unauthenticated connections are then closed first, even if they have requests in progress. Otherwise an
-    /// anonymous caller could keep its connections by never finishing its requests.
+    /// Set `needs_authentication` if every client that needs a long-lived stream must authenticate.
+    /// At the limit, unauthenticated connections are then closed first, even if they have requests
+    /// in progress. Otherwise an anonymous caller could keep its connections by never finishing its
+    /// requests.
     pub fn new(limit: usize, needs_authentication: bool) -> ConnectionLimiter {
         let shared = Shared {
             limit,
@@ -85,20 +86,21 @@ impl ConnectionLimiter {
         self.shared.timed_out.load(Ordering::Relaxed)
     }
 
-    /// Admits a new connection. At the connection limit, evicts (closes) the first of these that exists:
+    /// Admits a new connection. At the connection limit, evicts (closes) the first of these that
+    /// exists:
     /// 1. while few connections are unauthenticated, the connection that `choose_victim` chooses;
     /// 2. the oldest unauthenticated connection, if authentication is required;
     /// 3. the connection that has been idle longest;
-    /// 4. the newest connection of the principal with the most connections, if that principal uses more than a
-    ///    sixteenth of the limit.
+    /// 4. the newest connection of the principal with the most connections, if that principal uses
+    ///    more than a sixteenth of the limit.
     ///
-    /// The evicted connection closes asynchronously, so the limit is briefly exceeded. Returns `None` if no connection
-    /// can be evicted.
+    /// The evicted connection closes asynchronously, so the limit is briefly exceeded. Returns
+    /// `None` if no connection can be evicted.
     pub(crate) fn admit(&self) -> Option<Arc<ConnectionPermit>> {
         let limit = self.shared.limit;
-        // A connection that was chosen for eviction stays open if it receives a request just then. The number of
-        // connections can therefore exceed the limit. Refuse new connections once the excess is more than about a
-        // sixteenth of the limit.
+        // A connection that was chosen for eviction stays open if it receives a request just then.
+        // The number of connections can therefore exceed the limit. Refuse new connections once the
+        // excess is more than about a sixteenth of the limit.
         let is_far_over_limit = self.open() > limit + limit / 16 + 1;
         if self.open() >= limit && (is_far_over_limit || !self.evict()) {
             self.shared.refused.fetch_add(1, Ordering::Relaxed);
@@ -109,11 +111,13 @@ impl ConnectionLimiter {
         Some(ConnectionPermit::new(self.clone()))
     }
 
-    /// Chooses an idle connection to close, or else a connection of a principal that uses more than half of the limit.
-    /// Returns `None` if there is neither, or if many connections are unauthenticated.
+    /// Chooses an idle connection to close, or else a connection of a principal that uses more than
+    /// half of the limit. Returns `None` if there is neither, or if many connections are
+    /// unauthenticated.
     ///
-    /// This spares the unauthenticated connections while they are few. Otherwise, at the limit, each new connection
-    /// would evict the previous new connection in the middle of its TLS handshake.
+    /// This spares the unauthenticated connections while they are few. Otherwise, at the limit,
+    /// each new connection would evict the previous new connection in the middle of its TLS
+    /// handshake.
     fn choose_victim(&self) -> Option<Arc<Notify>> {
         let limit = self.shared.limit;
         if self.with_eviction_queue(|queue| queue.has_unauthenticated(limit / PROTECTED_SHARE)) {
@@ -123,8 +127,8 @@ impl ConnectionLimiter {
         idle.or_else(|| self.with_shares(|shares| shares.take_from_largest(limit / 2)))
     }
 
-    /// Tells one connection to close, to make room for a new connection. Returns `false` if no connection may be
-    /// closed.
+    /// Tells one connection to close, to make room for a new connection. Returns `false` if no
+    /// connection may be closed.
     pub(crate) fn evict(&self) -> bool {
         let victim = self.choose_victim();
         let victim = victim.or_else(|| self.with_eviction_queue(EvictionQueue::take_first));
@@ -261,8 +265,8 @@ mod tests {
         assert_eq!((permit.is_busy(), permit.requests()), (false, 2));
     }
 
-    /// Regression test: one principal held all connections. Each new connection then evicted the previous new
-    /// connection before it could authenticate, which locked out all other clients.
+    /// Regression test: one principal held all connections. Each new connection then evicted the
+    /// previous new connection before it could authenticate, which locked out all other clients.
     #[test]
     fn newcomer_outlasts_the_connections_of_a_greedy_principal() {
         let limiter = ConnectionLimiter::new(64, true);

@@ -17,11 +17,11 @@ const UNAUTHENTICATED_OPEN_MAX: usize = 32;
 pub(crate) struct ConnectionPermit {
     limiter: ConnectionLimiter,
     eviction: Arc<Notify>,
-    /// Notified when this connection must close, even if it has requests in progress, because its principal has too
-    /// many connections.
+    /// Notified when this connection must close, even if it has requests in progress, because its
+    /// principal has too many connections.
     close: Arc<Notify>,
-    /// This connection's key in [`Shares`](crate::connections::shares::Shares), the table of connections by principal. `None` if
-    /// authentication is not required.
+    /// This connection's key in [`Shares`](crate::connections::shares::Shares), the table of
+    /// connections by principal. `None` if authentication is not required.
     share_key: Option<u64>,
     principal: ConnectionPrincipal,
     activity: Mutex<Activity>,
@@ -31,13 +31,14 @@ pub(crate) struct ConnectionPermit {
 struct Activity {
     /// Number of requests whose response has not been sent in full.
     open_requests: usize,
-    /// This connection's key in the queue of connections that may be closed at the connection limit (the eviction
-    /// queue). `None` while this connection is not in that queue.
+    /// This connection's key in the queue of connections that may be closed at the connection limit
+    /// (the eviction queue). `None` while this connection is not in that queue.
     eviction_key: Option<u64>,
     /// Number of requests received so far.
     requests: u64,
-    /// Wakes the connection's task when a request ends. Set while the task has stopped reading, because an
-    /// unauthenticated peer has too many open requests, or because the peer disconnected during a one-way request.
+    /// Wakes the connection's task when a request ends. Set while the task has stopped reading,
+    /// because an unauthenticated peer has too many open requests, or because the peer disconnected
+    /// during a one-way request.
     reader: Option<Waker>,
     /// True if the latest request is [one-way](crate::Limits::is_one_way).
     is_one_way: bool,
@@ -89,9 +90,9 @@ impl ConnectionPermit {
         BusyGuard { permit: Arc::clone(self) }
     }
 
-    /// Polls whether the server may read more bytes from this connection. Returns `Pending` while the peer is
-    /// unauthenticated and has too many open requests. The connection's task is woken when one of those requests ends,
-    /// or by `with_requests` when the peer authenticates.
+    /// Polls whether the server may read more bytes from this connection. Returns `Pending` while
+    /// the peer is unauthenticated and has too many open requests. The connection's task is woken
+    /// when one of those requests ends, or by `with_requests` when the peer authenticates.
     pub(crate) fn poll_may_read(&self, context: &mut Context<'_>) -> Poll<()> {
         if self.is_unauthenticated() {
             let mut activity = self.activity.lock();
@@ -129,12 +130,14 @@ impl ConnectionPermit {
         self.activity.lock().open_requests > 0
     }
 
-    /// Returns whether this connection may be closed to make room for a new connection: it is idle or unauthenticated.
+    /// Returns whether this connection may be closed to make room for a new connection: it is idle
+    /// or unauthenticated.
     pub(crate) fn is_evictable(&self) -> bool {
         self.is_unauthenticated() || !(self.is_busy() || self.is_kept_open())
     }
 
-    /// Returns whether authentication is required and no caller has authenticated on this connection.
+    /// Returns whether authentication is required and no caller has authenticated on this
+    /// connection.
     pub(crate) fn is_unauthenticated(&self) -> bool {
         self.limiter.needs_authentication() && !self.principal.is_recorded()
     }
@@ -160,8 +163,8 @@ impl ConnectionPermit {
         }
     }
 
-    /// Moves this connection to the end of the idle connections in the eviction queue, if it is idle. The server
-    /// closes idle connections when it reaches its connection limit.
+    /// Moves this connection to the end of the idle connections in the eviction queue, if it is
+    /// idle. The server closes idle connections when it reaches its connection limit.
     fn mark_if_idle(&self, activity: &mut Activity) {
         if activity.open_requests > 0 || activity.holders > 0 || self.is_unauthenticated() {
             return;
@@ -201,12 +204,14 @@ impl Drop for BusyGuard {
     }
 }
 
-/// Exempts a connection from the idle timeout and from the eviction of idle connections, until this guard is dropped.
+/// Exempts a connection from the idle timeout and from the eviction of idle connections, until this
+/// guard is dropped.
 #[derive(Debug)]
 pub struct KeepOpen(Weak<ConnectionPermit>);
 
 impl KeepOpen {
-    /// Keeps the connection of a [one-way](crate::Limits::is_one_way) request open. Has no effect for other requests.
+    /// Keeps the connection of a [one-way](crate::Limits::is_one_way) request open. Has no effect
+    /// for other requests.
     pub fn new(extensions: &http::Extensions) -> Self {
         let permit = extensions.get::<Weak<ConnectionPermit>>().cloned().unwrap_or_default();
         if let Some(permit) = permit.upgrade() {

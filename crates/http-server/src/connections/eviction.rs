@@ -9,8 +9,8 @@ use tokio::sync::Notify;
 /// Connections that can be evicted.
 #[derive(Debug, Default)]
 pub(crate) struct EvictionQueue {
-    /// Connections that were unauthenticated when last checked, oldest first. Empty if authentication is not
-    /// required.
+    /// Connections that were unauthenticated when last checked, oldest first. Empty if
+    /// authentication is not required.
     unauthenticated: BTreeMap<u64, (ConnectionPrincipal, Arc<Notify>)>,
     /// Idle connections, longest idle first.
     idle: BTreeMap<u64, Arc<Notify>>,
@@ -56,8 +56,8 @@ impl EvictionQueue {
         self.idle.pop_first().map(|(_, eviction)| eviction)
     }
 
-    /// Returns whether at least `count` connections are unauthenticated. May overcount, because connections that have
-    /// authenticated are removed only from the front of the queue.
+    /// Returns whether at least `count` connections are unauthenticated. May overcount, because
+    /// connections that have authenticated are removed only from the front of the queue.
     pub(crate) fn has_unauthenticated(&mut self, count: usize) -> bool {
         while let Some(oldest) = self.unauthenticated.first_entry()
             && oldest.get().0.is_recorded()

@@ -1,9 +1,9 @@
 //! Counts the bytes that peers send before they authenticate.
 //!
-//! A peer can make the server buffer a partial TLS handshake, bodies just too small to count against the memory budget,
-//! or data for queued requests. Thousands of connections with half a megabyte each would exhaust memory. Every byte
-//! from an unauthenticated peer therefore counts against its connection's memory, until all the peer's requests are
-//! answered.
+//! A peer can make the server buffer a partial TLS handshake, bodies just too small to count
+//! against the memory budget, or data for queued requests. Thousands of connections with half a
+//! megabyte each would exhaust memory. Every byte from an unauthenticated peer therefore counts
+//! against its connection's memory, until all the peer's requests are answered.
 
 use std::io;
 use std::pin::Pin;
@@ -16,8 +16,8 @@ use tokio::net::TcpStream;
 use crate::connections::connection_permit::ConnectionPermit;
 use crate::memory::unread_responses::{ConnectionMemory, MemoryGauge};
 
-/// Received bytes count against the connection's memory in multiples of this size, rounded down. A TLS handshake and a
-/// few small requests therefore count as zero.
+/// Received bytes count against the connection's memory in multiples of this size, rounded down. A
+/// TLS handshake and a few small requests therefore count as zero.
 const STEP: usize = 16 * 1024;
 
 #[derive(Debug)]
@@ -26,8 +26,8 @@ pub(crate) struct MeteredSocket {
     permit: Arc<ConnectionPermit>,
     /// Bytes received since the connection was last idle.
     received: usize,
-    /// The connection's request count when `received` was last reset. If the count has grown and no request is in
-    /// progress, the connection has become idle again, and `received` is reset.
+    /// The connection's request count when `received` was last reset. If the count has grown and no
+    /// request is in progress, the connection has become idle again, and `received` is reset.
     requests: u64,
     gauge: MemoryGauge,
 }
@@ -112,8 +112,8 @@ mod tests {
     use crate::connections::connection_limiter::ConnectionLimiter;
     use crate::memory::unread_responses::UnreadResponses;
 
-    /// Regression test: thousands of unfinished TLS handshakes took memory faster than the server freed it by closing
-    /// their connections.
+    /// Regression test: thousands of unfinished TLS handshakes took memory faster than the server
+    /// freed it by closing their connections.
     #[tokio::test]
     async fn stops_reading_from_a_stranger_while_other_connections_are_still_closing() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("binds");

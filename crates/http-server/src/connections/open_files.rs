@@ -2,8 +2,8 @@
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
-/// Raises the soft limit of open files to the hard limit, if possible. Returns the limit in effect, or the
-/// POSIX minimum if the limit cannot be read.
+/// Raises the soft limit of open files to the hard limit, if possible. Returns the limit in effect,
+/// or the POSIX minimum if the limit cannot be read.
 pub fn raise_open_files() -> u64 {
     let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE) else { return OPEN_FILES_MIN };
     if soft >= hard {
@@ -28,15 +28,16 @@ const CONNECTIONS_MIN: u64 = 8;
 /// The share of a daemon's open file limit that connections may use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Share {
-    /// Connections may use three quarters of the file descriptors. The rest is kept for the daemon's embedded database.
+    /// Connections may use three quarters of the file descriptors. The rest is kept for the
+    /// daemon's embedded database.
     ThreeQuarters,
-    /// Connections may use half of the file descriptors. The rest is kept for the daemon's embedded database and for
-    /// running containers.
+    /// Connections may use half of the file descriptors. The rest is kept for the daemon's embedded
+    /// database and for running containers.
     Half,
 }
 
-/// Returns the connection limit for a given open file limit. The remaining descriptors are reserved, so that
-/// the daemon can still open files during a connection flood.
+/// Returns the connection limit for a given open file limit. The remaining descriptors are
+/// reserved, so that the daemon can still open files during a connection flood.
 pub fn connection_limit_for(open_files: u64, share: Share) -> usize {
     let connections = match share {
         Share::ThreeQuarters => open_files / 4 * 3,

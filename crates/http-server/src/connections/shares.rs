@@ -1,4 +1,5 @@
-//! Finds the principal with the most connections, so that no principal can take all connections of a port.
+//! Finds the principal with the most connections, so that no principal can take all connections of
+//! a port.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -6,12 +7,12 @@ use std::sync::Arc;
 use mezzo_access::{ConnectionPrincipal, Principal};
 use tokio::sync::Notify;
 
-/// All connections of a port, grouped by principal. Each connection is stored as a notifier that closes it, under a
-/// sequence number that is higher for newer connections.
+/// All connections of a port, grouped by principal. Each connection is stored as a notifier that
+/// closes it, under a sequence number that is higher for newer connections.
 #[derive(Debug, Default)]
 pub(crate) struct Shares {
-    /// Connections that are not in `by_principal` yet. Authenticated connections are moved there only when the server
-    /// must choose a connection to close.
+    /// Connections that are not in `by_principal` yet. Authenticated connections are moved there
+    /// only when the server must choose a connection to close.
     unsorted: BTreeMap<u64, (ConnectionPrincipal, Arc<Notify>)>,
     by_principal: HashMap<Principal, BTreeMap<u64, Arc<Notify>>>,
     last_key: u64,
@@ -41,8 +42,8 @@ impl Shares {
         }
     }
 
-    /// Removes the newest connection of the principal with the most connections, if that principal has more than
-    /// `protected` connections.
+    /// Removes the newest connection of the principal with the most connections, if that principal
+    /// has more than `protected` connections.
     pub(crate) fn take_from_largest(&mut self, protected: usize) -> Option<Arc<Notify>> {
         self.unsorted.retain(|key, (connection_principal, close)| {
             let Some(principal) = connection_principal.principal() else { return true };

@@ -1,7 +1,8 @@
 //! HTTP/1.1 connections that switch to another protocol, such as WebSocket.
 //!
-//! The new protocol runs in the connection's task, and counts as a request in progress. The limits on connections,
-//! memory and CPU time therefore still apply, and the timeouts for the next request do not.
+//! The new protocol runs in the connection's task, and counts as a request in progress. The limits
+//! on connections, memory and CPU time therefore still apply, and the timeouts for the next request
+//! do not.
 
 use std::sync::Arc;
 
@@ -16,11 +17,13 @@ use crate::heavy_work::for_same_connection;
 /// A connection after its upgrade.
 pub type Upgraded = TokioIo<hyper::upgrade::Upgraded>;
 
-/// The request extension through which a handler passes the new protocol's future to the connection's task.
+/// The request extension through which a handler passes the new protocol's future to the
+/// connection's task.
 #[derive(Debug, Clone)]
 pub(crate) struct UpgradeSender(mpsc::Sender<BoxFuture<'static, ()>>);
 
-/// Returns a connection's sender, and the future that the connection's task awaits after HTTP has ended.
+/// Returns a connection's sender, and the future that the connection's task awaits after HTTP has
+/// ended.
 pub(crate) fn channel(permit: Arc<ConnectionPermit>) -> (UpgradeSender, impl Future<Output = ()>) {
     let (sender, mut receiver) = mpsc::channel(1);
     (UpgradeSender(sender), async move {
@@ -31,8 +34,8 @@ pub(crate) fn channel(permit: Arc<ConnectionPermit>) -> (UpgradeSender, impl Fut
     })
 }
 
-/// Runs `protocol` on the request's connection once the handler has answered with 101 (Switching Protocols). Does
-/// nothing if the request has no `Upgrade` header.
+/// Runs `protocol` on the request's connection once the handler has answered with 101 (Switching
+/// Protocols). Does nothing if the request has no `Upgrade` header.
 pub fn on_upgrade<B, F: Future<Output = ()> + Send + 'static>(
     request: &mut Request<B>,
     protocol: impl FnOnce(Upgraded) -> F + Send + 'static,

@@ -1,5 +1,5 @@
-//! Time and memory limits for gRPC request bodies, which consist of messages with a five-byte length prefix.
-//! tonic limits the size of each message, but not its duration or the total memory.
+//! Time and memory limits for gRPC request bodies, which consist of messages with a five-byte
+//! length prefix. tonic limits the size of each message, but not its duration or the total memory.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -18,42 +18,46 @@ use crate::memory::unread_responses::MemoryGauge;
 /// Size of the message prefix: the compression flag and the length.
 pub(crate) const PREFIX_BYTES: usize = 5;
 
-/// Returns whether the gRPC method at `path` takes exactly one message. In the public API, only the methods named
-/// `Connect` take a stream.
+/// Returns whether the gRPC method at `path` takes exactly one message. In the public API, only the
+/// methods named `Connect` take a stream.
 pub(crate) fn takes_one_message(path: &str) -> bool {
     path.starts_with("/mezzo.v1.") && !path.ends_with("/Connect")
 }
 
-/// A gRPC request body that enforces time and memory limits. Reading fails if the first message does not arrive in
-/// time, if a later message starts but does not finish in time, or if the memory budget is exhausted.
+/// A gRPC request body that enforces time and memory limits. Reading fails if the first message
+/// does not arrive in time, if a later message starts but does not finish in time, or if the memory
+/// budget is exhausted.
 #[derive(Debug)]
 pub(crate) struct Frames<B> {
     body: B,
     limits: Limits,
     budget: Budget,
     progress: Progress,
-    /// Tracks the partly received message: its timeout, and the memory reserved for it in `budget`. `None` between
-    /// messages.
+    /// Tracks the partly received message: its timeout, and the memory reserved for it in `budget`.
+    /// `None` between messages.
     partial: Option<PartialBody>,
-    /// Counts the arriving message against the connection's memory, if the message is exempt from the budget.
+    /// Counts the arriving message against the connection's memory, if the message is exempt from
+    /// the budget.
     small_message: Arc<MemoryGauge>,
     last_charge: MessageCharge,
-    /// True if the gRPC method takes exactly one message. tonic keeps the decoded message in memory while it waits for
-    /// the end of the body. The message's timeout and memory reservation therefore apply until the body ends.
+    /// True if the gRPC method takes exactly one message. tonic keeps the decoded message in memory
+    /// while it waits for the end of the body. The message's timeout and memory reservation
+    /// therefore apply until the body ends.
     is_single: bool,
     /// The frame that completes the single message, held back until the body ends.
     held_frame: Option<Frame<Bytes>>,
     has_ended: bool,
 }
 
-/// The memory reservation of a stream's last complete message, held until the reader polls again or releases it. Clones
-/// share the reservation.
+/// The memory reservation of a stream's last complete message, held until the reader polls again or
+/// releases it. Clones share the reservation.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct MessageCharge(Arc<Mutex<Charge>>);
 
 impl MessageCharge {
-    /// Keeps the larger of `charge` and the current reservation. One HTTP/2 frame can complete a large message and then
-    /// a small message. The large message is still unread at that point, so its memory must stay reserved.
+    /// Keeps the larger of `charge` and the current reservation. One HTTP/2 frame can complete a
+    /// large message and then a small message. The large message is still unread at that point, so
+    /// its memory must stay reserved.
     fn hold(&self, charge: Charge) {
         let mut current = self.0.lock();
         if charge.reserved_bytes() > current.reserved_bytes() {
@@ -182,7 +186,8 @@ where
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         let this = &mut *self;
-        // Release the memory of the previous message: the reader is polling again, so it has consumed that message.
+        // Release the memory of the previous message: the reader is polling again, so it has
+        // consumed that message.
         this.last_charge.release();
         while !this.has_ended {
             let frame = match Pin::new(&mut this.body).poll_frame(context) {
@@ -205,9 +210,10 @@ where
             {
                 return Poll::Ready(Some(Err(status.into())));
             }
-            // This frame completed one message and began the next, for which memory is already reserved. The handler
-            // may not poll again for a long time, so call `poll_aborted` now to let other requests reclaim that
-            // memory. Ignore the result: if the memory is reclaimed, a later poll reports the error.
+            // This frame completed one message and began the next, for which memory is already
+            // reserved. The handler may not poll again for a long time, so call `poll_aborted` now
+            // to let other requests reclaim that memory. Ignore the result: if the memory is
+            // reclaimed, a later poll reports the error.
             if this.progress.messages > messages_before
                 && let Some(partial) = &mut this.partial
             {
@@ -216,14 +222,15 @@ where
             if !this.is_complete() {
                 return Poll::Ready(Some(Ok(frame)));
             }
-            // Hold back the frame that completed the only message until the body ends. Drop later frames: they are
-            // empty or contain trailers, and no gRPC handler reads request trailers.
+            // Hold back the frame that completed the only message until the body ends. Drop later
+            // frames: they are empty or contain trailers, and no gRPC handler reads request
+            // trailers.
             this.held_frame.get_or_insert(frame);
         }
         let Some(held_frame) = this.held_frame.take() else { return Poll::Ready(None) };
-        // The body has ended, so pass on the held-back frame. Another request may have reclaimed the message's
-        // memory during the wait. In that case `track(&[])` fails; otherwise it stops other requests from
-        // reclaiming the memory.
+        // The body has ended, so pass on the held-back frame. Another request may have reclaimed
+        // the message's memory during the wait. In that case `track(&[])` fails; otherwise it stops
+        // other requests from reclaiming the memory.
         Poll::Ready(Some(this.track(&[]).map(|()| held_frame).map_err(Into::into)))
     }
 
@@ -321,8 +328,9 @@ mod tests {
 
     #[tokio::test]
     async fn waiting_stream_releases_memory_to_other_requests() {
-        // Another request needs memory while a stream waits for data. A stream that waits between messages holds no
-        // memory and must survive. A stream that has sent only a length prefix has memory reserved and must be aborted.
+        // Another request needs memory while a stream waits for data. A stream that waits between
+        // messages holds no memory and must survive. A stream that has sent only a length prefix
+        // has memory reserved and must be aborted.
         let announced = [&[0][..], &900_000_u32.to_be_bytes()].concat();
         for (parts, is_aborted) in [(vec![message(900_000)], false), (vec![announced], true)] {
             let mut frames = frames(parts, true);

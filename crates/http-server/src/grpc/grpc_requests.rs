@@ -1,7 +1,7 @@
 //! The HTTP method and content type that gRPC requires.
 //!
-//! tonic checks neither. A program that fetches URLs for other users, such as the agent's fetcher, could therefore be
-//! made to call a gRPC method with its own privileges.
+//! tonic checks neither. A program that fetches URLs for other users, such as the agent's fetcher,
+//! could therefore be made to call a gRPC method with its own privileges.
 
 use axum::response::{IntoResponse, Response};
 use http::{Method, Request, StatusCode, header};
@@ -12,7 +12,8 @@ pub(crate) fn is_grpc_path(path: &str) -> bool {
     path.starts_with("/mezzo.") || path.starts_with("/grpc.")
 }
 
-/// Returns an error response if `request` names a gRPC method of a master or an agent, but is not a gRPC request.
+/// Returns an error response if `request` names a gRPC method of a master or an agent, but is not a
+/// gRPC request.
 pub(crate) fn grpc_refusal<B>(request: &Request<B>) -> Option<Response> {
     const RULE: &str = "a gRPC method requires POST with Content-Type: application/grpc\n";
     if !is_grpc_path(request.uri().path()) {

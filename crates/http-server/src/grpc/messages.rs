@@ -1,8 +1,8 @@
 //! Reads the messages of a long-lived gRPC stream.
 //!
-//! tonic keeps a buffer of the size of a stream's largest message until the stream ends, and no memory limit counts
-//! that buffer. A few hundred silent streams could therefore hold gigabytes. [`Messages`] allocates each message
-//! separately.
+//! tonic keeps a buffer of the size of a stream's largest message until the stream ends, and no
+//! memory limit counts that buffer. A few hundred silent streams could therefore hold gigabytes.
+//! [`Messages`] allocates each message separately.
 
 use std::mem::take;
 use std::sync::Arc;
@@ -17,16 +17,17 @@ use tonic::Status;
 
 use crate::grpc::frames::{MessageCharge, PREFIX_BYTES};
 
-/// Size limit of requests that contain little more than names or ids, such as those to the reflection and health
-/// services. tonic reads and decodes them itself.
+/// Size limit of requests that contain little more than names or ids, such as those to the
+/// reflection and health services. tonic reads and decodes them itself.
 pub const SMALL_MESSAGE_BYTES: usize = 4096;
 
-/// A request body that was moved into the request's extensions, so that the handler can read the body instead of tonic.
+/// A request body that was moved into the request's extensions, so that the handler can read the
+/// body instead of tonic.
 #[derive(Clone)]
 struct DetachedBody(Arc<Mutex<Body>>);
 
-/// Middleware that hides the bodies of gRPC methods named `Connect`, and of `Names.Watch`, from tonic. Their handlers
-/// read them with [`Messages`].
+/// Middleware that hides the bodies of gRPC methods named `Connect`, and of `Names.Watch`, from
+/// tonic. Their handlers read them with [`Messages`].
 pub async fn detach_messages(mut request: Request) -> Request {
     let path = request.uri().path();
     if path.ends_with("/Connect") || path.ends_with(".Names/Watch") {
@@ -43,7 +44,8 @@ pub struct Messages {
     limit_bytes: usize,
     /// The unread part of the last HTTP/2 frame.
     received: Bytes,
-    /// The bytes received so far of the current gRPC message, or of its length prefix while the prefix is incomplete.
+    /// The bytes received so far of the current gRPC message, or of its length prefix while the
+    /// prefix is incomplete.
     buffer: Vec<u8>,
     /// Length of the message that is arriving; `None` while its prefix is arriving.
     length: Option<usize>,
@@ -51,7 +53,8 @@ pub struct Messages {
 }
 
 impl Messages {
-    /// Takes the body that [`detach_messages`] has put into `extensions`. A message may have up to `limit_bytes`.
+    /// Takes the body that [`detach_messages`] has put into `extensions`. A message may have up to
+    /// `limit_bytes`.
     ///
     /// # Errors
     /// The request did not pass through [`detach_messages`].
@@ -66,8 +69,9 @@ impl Messages {
         Ok(messages)
     }
 
-    /// Releases the memory budget that is reserved for the last message. Reading the next message does this too. Call
-    /// this before waiting for something that the client can delay, so that the client cannot keep the memory reserved.
+    /// Releases the memory budget that is reserved for the last message. Reading the next message
+    /// does this too. Call this before waiting for something that the client can delay, so that the
+    /// client cannot keep the memory reserved.
     pub fn release(&self) {
         self.last_charge.release();
     }
@@ -86,7 +90,8 @@ impl Messages {
     /// Returns the next message, or `None` at the end of the stream. Cancel-safe.
     ///
     /// # Errors
-    /// The message is too large, compressed or incomplete, or the connection failed. Do not read on after an error.
+    /// The message is too large, compressed or incomplete, or the connection failed. Do not read on
+    /// after an error.
     pub async fn message(&mut self) -> Result<Option<Bytes>, Status> {
         loop {
             let wanted = self.length.unwrap_or(PREFIX_BYTES);
@@ -94,8 +99,8 @@ impl Messages {
             self.buffer.extend_from_slice(&self.received[..available]);
             self.received.advance(available);
             if self.buffer.len() < wanted {
-                // `received` is empty now, but still references the connection's read buffer. Replace it, so that the
-                // buffer can be freed during the wait for the next frame.
+                // `received` is empty now, but still references the connection's read buffer.
+                // Replace it, so that the buffer can be freed during the wait for the next frame.
                 self.received = Bytes::new();
                 match self.body.frame().await {
                     Some(Ok(frame)) => self.received = frame.into_data().unwrap_or_default(),
@@ -142,7 +147,8 @@ mod tests {
         Messages::new(Body::from_stream(futures::stream::iter(Vec::from_iter(frames))), 100)
     }
 
-    /// Regression test: 60 silent streams held 1.2 GB, because each kept the buffer of its first message.
+    /// Regression test: 60 silent streams held 1.2 GB, because each kept the buffer of its first
+    /// message.
     #[tokio::test]
     async fn keeps_no_memory_between_messages_at_any_frame_size() {
         let sent = [&[0, 0, 0, 0, 100][..], &[7; 100], &[0; 5], &[0, 0, 0, 0, 1, 9]].concat();

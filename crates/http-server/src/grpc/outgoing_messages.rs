@@ -1,7 +1,8 @@
 //! Writes the messages of a long-lived gRPC stream.
 //!
-//! tonic keeps a buffer of the size of the largest message that a stream has sent, until the stream ends. No memory
-//! limit counts that buffer. [`send_messages`] allocates each batch of messages separately.
+//! tonic keeps a buffer of the size of the largest message that a stream has sent, until the stream
+//! ends. No memory limit counts that buffer. [`send_messages`] allocates each batch of messages
+//! separately.
 
 use std::convert::Infallible;
 use std::mem::take;
@@ -24,8 +25,8 @@ use crate::grpc::frames::PREFIX_BYTES;
 /// Ready messages are batched up to this size before they are sent, as in tonic.
 const BATCH_BYTES: usize = 32 * 1024;
 
-/// The real body of a streaming response. It is stored in the response's extensions to bypass tonic's encoder. The
-/// `attach_messages` middleware later makes it the response's body.
+/// The real body of a streaming response. It is stored in the response's extensions to bypass
+/// tonic's encoder. The `attach_messages` middleware later makes it the response's body.
 #[derive(Clone)]
 struct AttachedBody(Arc<Mutex<Body>>);
 
@@ -51,7 +52,8 @@ pub async fn attach_messages(mut response: Response) -> Response {
 struct Outgoing<M: 'static> {
     /// `None` after the last message.
     messages: Option<BoxStream<'static, Result<M, Status>>>,
-    /// The final gRPC status. It is set after the last message, and taken when the trailers are sent.
+    /// The final gRPC status. It is set after the last message, and taken when the trailers are
+    /// sent.
     status: Option<Status>,
 }
 
@@ -83,8 +85,8 @@ impl<M: Message + 'static> HttpBody for Outgoing<M> {
         }
         Poll::Ready(this.status.take().map(|status| {
             let mut trailers = HeaderMap::new();
-            // Ignore an error about an invalid message or metadata. `add_header` adds the status code before those, so
-            // the client still gets the code.
+            // Ignore an error about an invalid message or metadata. `add_header` adds the status
+            // code before those, so the client still gets the code.
             status.add_header(&mut trailers).ok();
             Ok(Frame::trailers(trailers))
         }))
@@ -135,7 +137,8 @@ mod tests {
         }
     }
 
-    /// Regression test: each subscriber of operator events kept a buffer of the size of the cluster's state.
+    /// Regression test: each subscriber of operator events kept a buffer of the size of the
+    /// cluster's state.
     #[tokio::test]
     async fn keeps_no_memory_of_sent_message() {
         let mut body = body(iter([Ok(vec![7_u8; 100_000])]).chain(pending())).await;

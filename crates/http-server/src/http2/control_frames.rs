@@ -1,12 +1,14 @@
 //! Rate limit for HTTP/2 control frames, such as pings, settings and priorities.
 //!
-//! The `h2` crate limits resets, headers and empty data frames, but answers every ping. An unauthenticated peer can
-//! occupy a CPU with thousands of small frames per packet. Legitimate peers send control frames in proportion to the
-//! data they receive: a window update every few kilobytes, or a ping to measure the round trip. A peer may therefore
-//! send control frames at a base rate, plus more in proportion to the bytes that it receives.
+//! The `h2` crate limits resets, headers and empty data frames, but answers every ping. An
+//! unauthenticated peer can occupy a CPU with thousands of small frames per packet. Legitimate
+//! peers send control frames in proportion to the data they receive: a window update every few
+//! kilobytes, or a ping to measure the round trip. A peer may therefore send control frames at a
+//! base rate, plus more in proportion to the bytes that it receives.
 //!
-//! gRPC clients send window updates at the start of each call, and again for each message they receive, however small.
-//! These window updates have a separate allowance, so that they do not use up the rate limit.
+//! gRPC clients send window updates at the start of each call, and again for each message they
+//! receive, however small. These window updates have a separate allowance, so that they do not use
+//! up the rate limit.
 
 use std::time::Duration;
 
@@ -17,21 +19,25 @@ use crate::http2::frame_scanner::{CONTINUATION, DATA, FrameScanner, HEADERS, WIN
 /// Number of control frames that a peer may send in one burst.
 const BURST: u64 = 1000;
 
-/// Number of control frames that a peer may send per second, in addition to the frames that it earns by receiving data.
+/// Number of control frames that a peer may send per second, in addition to the frames that it
+/// earns by receiving data.
 const PER_SECOND: u64 = 100;
 
-/// The peer may send one more control frame for each `BYTES_PER_FRAME` bytes that it receives. The value exceeds the 17
-/// bytes of a ping acknowledgement, so that a flood of pings cannot earn its own allowance.
+/// The peer may send one more control frame for each `BYTES_PER_FRAME` bytes that it receives. The
+/// value exceeds the 17 bytes of a ping acknowledgement, so that a flood of pings cannot earn its
+/// own allowance.
 const BYTES_PER_FRAME: u64 = 64;
 
-/// The peer may send one more WINDOW_UPDATE frame for each `BYTES_PER_UPDATE` bytes that it receives. The value covers
-/// the worst case: a gRPC client sends two updates even for the smallest message, which has 16 bytes.
+/// The peer may send one more WINDOW_UPDATE frame for each `BYTES_PER_UPDATE` bytes that it
+/// receives. The value covers the worst case: a gRPC client sends two updates even for the smallest
+/// message, which has 16 bytes.
 const BYTES_PER_UPDATE: u64 = 8;
 
 /// Maximum allowance, in control frames, that a peer can accumulate and then spend in one burst.
 const ALLOWANCE_MAX: u64 = 10_000;
 
-/// Number of WINDOW_UPDATE frames per request that do not count against the peer's rate limit for control frames.
+/// Number of WINDOW_UPDATE frames per request that do not count against the peer's rate limit for
+/// control frames.
 const UPDATES_PER_REQUEST: u64 = 2;
 
 /// Counts the control frames of one connection.
@@ -39,14 +45,14 @@ const UPDATES_PER_REQUEST: u64 = 2;
 pub(crate) struct ControlFrames {
     scanner: FrameScanner,
     allowance: u64,
-    /// Number of WINDOW_UPDATE frames that the peer may still send for free. Further updates count against
-    /// `allowance`, like other control frames.
+    /// Number of WINDOW_UPDATE frames that the peer may still send for free. Further updates count
+    /// against `allowance`, like other control frames.
     update_allowance: u64,
-    /// Bytes sent to the peer that have not raised `allowance` yet. The peer earns one more control frame for
-    /// every [`BYTES_PER_FRAME`] bytes.
+    /// Bytes sent to the peer that have not raised `allowance` yet. The peer earns one more control
+    /// frame for every [`BYTES_PER_FRAME`] bytes.
     sent_bytes: u64,
-    /// The time of the last refill of `allowance`. The next refill adds [`PER_SECOND`] control frames for each
-    /// full second since then.
+    /// The time of the last refill of `allowance`. The next refill adds [`PER_SECOND`] control
+    /// frames for each full second since then.
     refilled_at: Instant,
 }
 
@@ -61,8 +67,8 @@ impl ControlFrames {
         }
     }
 
-    /// Records that `bytes` bytes were sent to the peer. The more bytes a peer receives, the more control frames it may
-    /// send.
+    /// Records that `bytes` bytes were sent to the peer. The more bytes a peer receives, the more
+    /// control frames it may send.
     pub(crate) fn record_sent(&mut self, bytes: usize) {
         self.sent_bytes = self.sent_bytes.saturating_add(bytes as u64);
         self.allow_updates(bytes as u64 / BYTES_PER_UPDATE);
@@ -94,7 +100,8 @@ impl ControlFrames {
         self.update_allowance = self.update_allowance.saturating_add(count).min(ALLOWANCE_MAX);
     }
 
-    /// Counts one control frame against the peer's rate limit. Returns `false` if the peer has exceeded the limit.
+    /// Counts one control frame against the peer's rate limit. Returns `false` if the peer has
+    /// exceeded the limit.
     fn try_consume(&mut self, now: Instant) -> bool {
         if self.allowance == 0 {
             let seconds = now.duration_since(self.refilled_at).as_secs();
@@ -165,8 +172,8 @@ mod tests {
         let call = [frame(HEADERS, 50), frame(WINDOW_UPDATE, 4), frame(DATA, 8)].concat();
         let call = [call, frame(WINDOW_UPDATE, 4)].concat();
         assert!(!frames.received(now, &call.repeat(5000)));
-        // Simulate 5000 response messages of 16 bytes. A gRPC client answers each with two window updates, which must
-        // not exceed the rate limit.
+        // Simulate 5000 response messages of 16 bytes. A gRPC client answers each with two window
+        // updates, which must not exceed the rate limit.
         for _ in 0..5000 {
             frames.record_sent(16);
             assert!(!frames.received(now, &frame(WINDOW_UPDATE, 4).repeat(2)));

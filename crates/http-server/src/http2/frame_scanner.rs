@@ -25,7 +25,8 @@ pub(crate) struct FrameHeader {
     pub(crate) stream: u32,
 }
 
-/// Finds the HTTP/2 frame headers in the bytes that one connection receives, also across several reads.
+/// Finds the HTTP/2 frame headers in the bytes that one connection receives, also across several
+/// reads.
 #[derive(Debug)]
 pub(crate) struct FrameScanner {
     head: [u8; HEAD_BYTES],
@@ -47,8 +48,8 @@ impl FrameScanner {
         self.skip > 0
     }
 
-    /// Consumes `bytes` up to the end of the next frame header, and returns that header. Returns `None` if `bytes`
-    /// ends before the header is complete.
+    /// Consumes `bytes` up to the end of the next frame header, and returns that header. Returns
+    /// `None` if `bytes` ends before the header is complete.
     pub(crate) fn next(&mut self, bytes: &mut &[u8]) -> Option<FrameHeader> {
         let skipped = self.skip.min(bytes.len());
         self.skip -= skipped;

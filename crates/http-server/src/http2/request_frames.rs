@@ -1,8 +1,8 @@
 //! Inspects the HTTP/2 frames that carry requests: reports DATA frames, and refuses trailers.
 //!
-//! The `h2` crate keeps the trailers of a request until its stream ends, even if the handler has dropped the body. Two
-//! kilobytes of trailers can decode to 100 KB, and the server cannot see that memory. No API of Mezzo has request
-//! trailers, and gRPC does not allow them.
+//! The `h2` crate keeps the trailers of a request until its stream ends, even if the handler has
+//! dropped the body. Two kilobytes of trailers can decode to 100 KB, and the server cannot see that
+//! memory. No API of Mezzo has request trailers, and gRPC does not allow them.
 
 use std::io;
 use std::sync::Arc;

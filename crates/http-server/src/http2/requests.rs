@@ -1,10 +1,12 @@
 //! Runs the requests of an HTTP/2 connection in the connection's task.
 //!
-//! By default hyper spawns a task per request, and a peer can open a thousand requests with one packet. A
-//! hundred unauthenticated connections could then starve a leader for seconds, until it lost leadership. Each
-//! connection is therefore a single task that starts only a few requests per poll.
+//! By default hyper spawns a task per request, and a peer can open a thousand requests with one
+//! packet. A hundred unauthenticated connections could then starve a leader for seconds, until it
+//! lost leadership. Each connection is therefore a single task that starts only a few requests per
+//! poll.
 //!
-//! An unauthenticated connection runs only a few requests at a time. Queued requests take little memory.
+//! An unauthenticated connection runs only a few requests at a time. Queued requests take little
+//! memory.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -27,8 +29,8 @@ const STARTS_PER_POLL: usize = 16;
 
 type RequestFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// A hyper `Executor` that puts the future of each new request into a queue instead of spawning a task. Clones share
-/// the queue.
+/// A hyper `Executor` that puts the future of each new request into a queue instead of spawning a
+/// task. Clones share the queue.
 #[derive(Clone, Default)]
 pub(crate) struct RequestQueue(Arc<Mutex<VecDeque<RequestFuture>>>);
 
@@ -56,12 +58,14 @@ impl<S: Fn() -> bool> Requests<S> {
         self.running.is_empty() && self.queue.with_locked(|queue| queue.is_empty())
     }
 
-    /// Polls the running requests and starts up to `starts_left` new requests, decrementing `starts_left`.
+    /// Polls the running requests and starts up to `starts_left` new requests, decrementing
+    /// `starts_left`.
     fn poll(&mut self, context: &mut Context<'_>, starts_left: &mut usize) {
         loop {
             while let Poll::Ready(Some(())) = self.running.poll_next_unpin(context) {}
-            // Limit the concurrent requests of an unauthenticated connection. Check this in every iteration, because
-            // the request that was just started may have authenticated the connection.
+            // Limit the concurrent requests of an unauthenticated connection. Check this in every
+            // iteration, because the request that was just started may have authenticated the
+            // connection.
             if self.running.len() >= UNAUTHENTICATED_REQUESTS && (self.is_unauthenticated)() {
                 return;
             }
@@ -79,16 +83,16 @@ impl<S: Fn() -> bool> Requests<S> {
 }
 
 impl<S> Drop for Requests<S> {
-    /// Clears the queue of new requests to break a reference cycle. Each queued request holds a clone of the
-    /// `RequestQueue` executor, which owns the queue.
+    /// Clears the queue of new requests to break a reference cycle. Each queued request holds a
+    /// clone of the `RequestQueue` executor, which owns the queue.
     fn drop(&mut self) {
         drop(self.queue.with_locked(std::mem::take));
     }
 }
 
-/// Serves a connection and the requests that hyper puts into `queue`. After the connection ends, its requests
-/// still process the data already received, unless the connection is unauthenticated. `is_unauthenticated`
-/// returns whether required authentication is still missing.
+/// Serves a connection and the requests that hyper puts into `queue`. After the connection ends,
+/// its requests still process the data already received, unless the connection is unauthenticated.
+/// `is_unauthenticated` returns whether required authentication is still missing.
 pub(crate) async fn with_requests<F: Future + Unpin>(
     serving: F,
     queue: RequestQueue,
@@ -107,14 +111,15 @@ pub(crate) async fn with_requests<F: Future + Unpin>(
         if let Some(connection) = &mut serving
             && let Poll::Ready(output) = Pin::new(connection).poll(context)
         {
-            // Drop the connection now. After some I/O errors, its streams end only when it is dropped.
+            // Drop the connection now. After some I/O errors, its streams end only when it is
+            // dropped.
             serving = None;
             connection_output = Some(output);
         }
         requests.poll(context, &mut starts_left);
         if was_unauthenticated && !(requests.is_unauthenticated)() {
-            // The peer has just authenticated. Poll the connection again, because it may have paused reading while the
-            // peer was unauthenticated.
+            // The peer has just authenticated. Poll the connection again, because it may have
+            // paused reading while the peer was unauthenticated.
             context.waker().wake_by_ref();
         }
         let is_done = (requests.is_unauthenticated)() || requests.is_empty();
@@ -133,7 +138,8 @@ mod tests {
     use super::*;
     use crate::http2::wakeups::PASSES_MAX;
 
-    /// Returns a connection that opens `count` requests at once. Each increments `started` and never finishes.
+    /// Returns a connection that opens `count` requests at once. Each increments `started` and
+    /// never finishes.
     fn connection(
         count: usize,
         started: &Arc<AtomicUsize>,
@@ -155,7 +161,8 @@ mod tests {
         (serving, queue)
     }
 
-    /// Regression test: a leader lost leadership while its messages waited behind 130,000 unfinished health checks.
+    /// Regression test: a leader lost leadership while its messages waited behind 130,000
+    /// unfinished health checks.
     #[test]
     fn other_tasks_wait_for_few_requests_of_a_connection() {
         const CONNECTIONS: usize = 10;
@@ -175,8 +182,8 @@ mod tests {
                 if count == CONNECTIONS * 1000 { Poll::Ready(max_started) } else { Poll::Pending }
             }));
             let max_started = other.await.expect("all requests begin");
-            // Each connection may start `STARTS_PER_POLL` requests between two polls of the other task. Allow twice
-            // that, because the runtime may run newly spawned tasks first.
+            // Each connection may start `STARTS_PER_POLL` requests between two polls of the other
+            // task. Allow twice that, because the runtime may run newly spawned tasks first.
             assert!(
                 max_started <= 2 * CONNECTIONS * STARTS_PER_POLL,
                 "{max_started} requests began between two polls"
@@ -184,7 +191,8 @@ mod tests {
         });
     }
 
-    /// Returns the number of polls that the connection's task needs for a request that wakes itself `count` times.
+    /// Returns the number of polls that the connection's task needs for a request that wakes itself
+    /// `count` times.
     async fn polls_for_wakeups(mut count: usize) -> usize {
         let queue = RequestQueue::default();
         queue.execute(poll_fn(move |context| {
@@ -230,8 +238,9 @@ mod tests {
         assert_eq!(Arc::strong_count(&tracker), 1);
     }
 
-    /// Regression test: a request was dropped unprocessed if its sender disconnected right after sending it. A master
-    /// thus missed the leader's message that it had been removed from the cluster.
+    /// Regression test: a request was dropped unprocessed if its sender disconnected right after
+    /// sending it. A master thus missed the leader's message that it had been removed from the
+    /// cluster.
     #[tokio::test]
     async fn processes_received_requests_after_disconnect() {
         let (queue, processed) = (RequestQueue::default(), Arc::new(AtomicUsize::new(0)));
@@ -247,7 +256,8 @@ mod tests {
         assert_eq!(processed.load(Ordering::Relaxed), 3 * STARTS_PER_POLL);
     }
 
-    /// Regression test: a master kept the subscription and the offers of a framework whose connection had failed.
+    /// Regression test: a master kept the subscription and the offers of a framework whose
+    /// connection had failed.
     #[test]
     fn drops_an_ended_connection_that_a_request_waits_for() {
         let (queue, (alive, dropped)) =

@@ -1,7 +1,8 @@
 //! Passes new HTTP/2 streams to hyper a few at a time.
 //!
-//! hyper decodes all frames that it can read before it hands over the first request. One packet can open a thousand
-//! streams. Decoding them all would block a thread for milliseconds and allocate megabytes before any limit applies.
+//! hyper decodes all frames that it can read before it hands over the first request. One packet can
+//! open a thousand streams. Decoding them all would block a thread for milliseconds and allocate
+//! megabytes before any limit applies.
 
 use std::mem::take;
 use std::task::{Context, Poll};
@@ -13,21 +14,23 @@ use crate::http2::frame_scanner::{FrameScanner, HEADERS};
 /// Number of streams that a connection may open before it lets other tasks run.
 const STREAMS_PER_TURN: usize = 16;
 
-/// Limits how many new HTTP/2 streams hyper sees at once on one connection. After [`STREAMS_PER_TURN`] streams, buffers
-/// the remaining received bytes until other tasks have had a chance to run.
+/// Limits how many new HTTP/2 streams hyper sees at once on one connection. After
+/// [`STREAMS_PER_TURN`] streams, buffers the remaining received bytes until other tasks have had a
+/// chance to run.
 #[derive(Debug, Default)]
 pub(crate) struct StreamPacer {
     scanner: FrameScanner,
     /// Number of streams opened since the connection's task last yielded or waited for data.
     opened: usize,
-    /// Received bytes that have not been passed to hyper yet. They are at most the result of one socket read.
+    /// Received bytes that have not been passed to hyper yet. They are at most the result of one
+    /// socket read.
     held: Vec<u8>,
 }
 
 impl StreamPacer {
-    /// Moves the bytes that were held back from hyper to `buffer`, and returns whether there were any. If the peer has
-    /// opened [`STREAMS_PER_TURN`] streams since the last yield, instead resets that count and returns `Pending` once,
-    /// so that other tasks can run.
+    /// Moves the bytes that were held back from hyper to `buffer`, and returns whether there were
+    /// any. If the peer has opened [`STREAMS_PER_TURN`] streams since the last yield, instead
+    /// resets that count and returns `Pending` once, so that other tasks can run.
     pub(crate) fn poll_held(
         &mut self,
         context: &mut Context<'_>,
@@ -45,14 +48,15 @@ impl StreamPacer {
         Poll::Ready(!held.is_empty())
     }
 
-    /// Resets the count of opened streams. Call this when a read has to wait for the peer, because the connection then
-    /// yields to other tokio tasks anyway.
+    /// Resets the count of opened streams. Call this when a read has to wait for the peer, because
+    /// the connection then yields to other tokio tasks anyway.
     pub(crate) fn pause(&mut self) {
         self.opened = 0;
     }
 
-    /// Counts the new streams in `buffer`, from the offset `start`. Once the count reaches [`STREAMS_PER_TURN`],
-    /// removes the remaining bytes from `buffer` and keeps them for a later read.
+    /// Counts the new streams in `buffer`, from the offset `start`. Once the count reaches
+    /// [`STREAMS_PER_TURN`], removes the remaining bytes from `buffer` and keeps them for a later
+    /// read.
     pub(crate) fn limit(&mut self, buffer: &mut ReadBuf<'_>, start: usize) {
         let mut rest = &buffer.filled()[start..];
         while self.opened < STREAMS_PER_TURN

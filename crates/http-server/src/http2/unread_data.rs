@@ -1,9 +1,9 @@
 //! Counts the HTTP/2 DATA frames that have arrived, but that no handler has read yet.
 //!
-//! A client can stop the handler of a stream by not reading its responses, and then fill the flow control window. The
-//! `h2` crate keeps each frame as a slice of its read buffer, so even a small frame can keep a whole buffer in memory.
-//! hyper does not report these frames. This module therefore compares the frames on the socket with those that the
-//! request bodies return.
+//! A client can stop the handler of a stream by not reading its responses, and then fill the flow
+//! control window. The `h2` crate keeps each frame as a slice of its read buffer, so even a small
+//! frame can keep a whole buffer in memory. hyper does not report these frames. This module
+//! therefore compares the frames on the socket with those that the request bodies return.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -25,7 +25,8 @@ const READ_BUFFER_BYTES: usize = 32 * 1024;
 /// Memory of a frame's entry in the queue of the `h2` crate. The queue never shrinks.
 const QUEUE_ENTRY_BYTES: usize = 256;
 
-/// Unread data of up to this size is not counted, so that ordinary requests do not touch the shared counters.
+/// Unread data of up to this size is not counted, so that ordinary requests do not touch the shared
+/// counters.
 const FREE_UNREAD_BYTES: usize = 16 * 1024;
 
 /// The unread DATA frames of one connection.
@@ -33,8 +34,8 @@ const FREE_UNREAD_BYTES: usize = 16 * 1024;
 pub(crate) struct UnreadData {
     /// Number of request bodies that may have unread frames.
     lagging_bodies: AtomicUsize,
-    /// True if hyper may have received requests that it has not passed to a handler yet. This happens because hyper
-    /// reads all available frames before it passes on any request.
+    /// True if hyper may have received requests that it has not passed to a handler yet. This
+    /// happens because hyper reads all available frames before it passes on any request.
     has_new_requests: AtomicBool,
     /// True if the headers of the latest request have not arrived in full.
     has_incomplete_headers: AtomicBool,
@@ -63,7 +64,8 @@ impl Backlog {
 
     fn read(&mut self, length: usize) {
         self.unread_frames = self.unread_frames.saturating_sub(1);
-        // The frames of a single stream are read in order, so no older frame keeps this one in memory.
+        // The frames of a single stream are read in order, so no older frame keeps this one in
+        // memory.
         if !self.has_several_streams {
             self.shared_bytes = self.shared_bytes.saturating_sub(HEAD_BYTES + length);
         }
@@ -100,7 +102,8 @@ impl UnreadData {
         self.has_incomplete_headers.store(is_incomplete, Ordering::Relaxed);
     }
 
-    /// Records that hyper has been polled, and so has passed on or refused every request whose headers are complete.
+    /// Records that hyper has been polled, and so has passed on or refused every request whose
+    /// headers are complete.
     pub(crate) fn record_poll(&self) {
         if !self.has_incomplete_headers.load(Ordering::Relaxed)
             && self.has_new_requests.swap(false, Ordering::Relaxed)
@@ -109,10 +112,11 @@ impl UnreadData {
         }
     }
 
-    /// Wraps the body of a new request, so that the frames that its handler reads are no longer counted.
+    /// Wraps the body of a new request, so that the frames that its handler reads are no longer
+    /// counted.
     pub(crate) fn track(self: &Arc<Self>, request: Request<Incoming>) -> Request<TrackedBody> {
-        // Exempt agents from the memory limit. A busy master delays reading from all agents, so the limit would
-        // disconnect healthy agents, and their reconnections would add to the load.
+        // Exempt agents from the memory limit. A busy master delays reading from all agents, so the
+        // limit would disconnect healthy agents, and their reconnections would add to the load.
         let is_agent = request.uri().path().starts_with("/mezzo.internal.");
         let is_tracked =
             request.version() == Version::HTTP_2 && !request.body().is_end_stream() && !is_agent;
@@ -138,8 +142,8 @@ impl UnreadData {
     }
 }
 
-/// Tracks whether one request body may have unread frames. It is also the body's waker, because the wakeup is the only
-/// sign that a frame has arrived.
+/// Tracks whether one request body may have unread frames. It is also the body's waker, because the
+/// wakeup is the only sign that a frame has arrived.
 #[derive(Debug)]
 struct Reader {
     connection: Arc<UnreadData>,
@@ -151,7 +155,8 @@ struct Reader {
 enum ReaderState {
     /// The body may have unread frames.
     Lagging,
-    /// The handler is polling the body, and no frame has arrived since the poll began. Counts as lagging.
+    /// The handler is polling the body, and no frame has arrived since the poll began. Counts as
+    /// lagging.
     Polling,
     /// The body has no unread frames, and its handler is waiting for the next one.
     Waiting,

@@ -1,8 +1,8 @@
-//! The memory budget shared by large requests. Each large body reserves its memory in the budget; that reservation is
-//! called a *charge*. Small bodies are not charged.
+//! The memory budget shared by large requests. Each large body reserves its memory in the budget;
+//! that reservation is called a *charge*. Small bodies are not charged.
 //!
-//! Do not charge a response: its client could keep the memory reserved by not reading. The module `unread_responses`
-//! limits the memory of responses.
+//! Do not charge a response: its client could keep the memory reserved by not reading. The module
+//! `unread_responses` limits the memory of responses.
 
 use std::sync::Arc;
 use std::task::Waker;
@@ -15,12 +15,12 @@ use tonic::Status;
 use crate::limits::FREE_BYTES;
 use crate::memory::stalled_bodies::{Loan, Loans};
 
-/// Number of bytes that one semaphore permit stands for. A semaphore acquires at most `u32::MAX` permits at once, too
-/// few to use a permit per byte.
+/// Number of bytes that one semaphore permit stands for. A semaphore acquires at most `u32::MAX`
+/// permits at once, too few to use a permit per byte.
 const PAGE: usize = 4096;
 
-/// Maximum time to wait for memory, and the interval between attempts. During the wait, other bodies may finish, or
-/// stall for long enough to be aborted.
+/// Maximum time to wait for memory, and the interval between attempts. During the wait, other
+/// bodies may finish, or stall for long enough to be aborted.
 const MAX_WAIT: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_millis(25);
 
@@ -77,15 +77,16 @@ impl Budget {
         Ok(Charge { bytes, pages: Some(permit.map_err(|_| exhausted)?) })
     }
 
-    /// Lets other requests reclaim the memory of a body that has been waiting for data since `since`. Wakes
-    /// `reader` if a request takes the memory.
+    /// Lets other requests reclaim the memory of a body that has been waiting for data since
+    /// `since`. Wakes `reader` if a request takes the memory.
     pub(crate) fn lend(&self, charge: Charge, since: Instant, reader: &Waker) -> Loan {
         self.loans.lend(charge, since, reader)
     }
 }
 
 impl Charge {
-    /// Returns the requested size in bytes if it was small enough to be exempt from the budget. Otherwise returns 0.
+    /// Returns the requested size in bytes if it was small enough to be exempt from the budget.
+    /// Otherwise returns 0.
     pub fn uncounted(&self) -> usize {
         if self.pages.is_none() { self.bytes } else { 0 }
     }

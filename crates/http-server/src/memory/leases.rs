@@ -1,7 +1,7 @@
-//! Responses that are built from shared chunks of memory, such as cached parts of the cluster state. A response keeps
-//! its chunks alive even after the cache has replaced them with newer chunks, so clients that read slowly could hold
-//! unlimited memory. Each response therefore holds its chunks as a *lease*, which the server can revoke by aborting the
-//! response.
+//! Responses that are built from shared chunks of memory, such as cached parts of the cluster
+//! state. A response keeps its chunks alive even after the cache has replaced them with newer
+//! chunks, so clients that read slowly could hold unlimited memory. Each response therefore holds
+//! its chunks as a *lease*, which the server can revoke by aborting the response.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -18,12 +18,12 @@ use parking_lot::Mutex;
 
 use crate::memory::unread_responses::{MemoryGuard, ResponseMemory};
 
-/// A response that is still being sent after this time counts as slow. Slow responses are aborted if they hold too much
-/// memory.
+/// A response that is still being sent after this time counts as slow. Slow responses are aborted
+/// if they hold too much memory.
 const SLOW_AFTER: Duration = Duration::from_secs(10);
 
-/// Tracks the responses that are being sent from shared chunks of memory, so that slow responses can be aborted to free
-/// their chunks. Clones share the list.
+/// Tracks the responses that are being sent from shared chunks of memory, so that slow responses
+/// can be aborted to free their chunks. Clones share the list.
 #[derive(Debug, Clone)]
 pub struct Leases {
     active: Arc<Mutex<Vec<Weak<Lease>>>>,
@@ -34,14 +34,15 @@ pub struct Leases {
 
 #[derive(Debug)]
 struct Lease {
-    /// The chunks of the response that are not sent yet. `None` after the server has aborted the response to free its
-    /// memory.
+    /// The chunks of the response that are not sent yet. `None` after the server has aborted the
+    /// response to free its memory.
     parts: Mutex<Option<VecDeque<Bytes>>>,
     unsent_bytes: AtomicUsize,
     started_at: Instant,
 }
 
-/// The error that aborts a response because the peer reads too slowly and the server needs the response's memory.
+/// The error that aborts a response because the peer reads too slowly and the server needs the
+/// response's memory.
 #[derive(Debug, Clone, Copy, thiserror::Error)]
 #[error("the response was aborted to free memory because the peer read too slowly")]
 struct LeaseRevoked;
@@ -51,9 +52,10 @@ impl Leases {
         Leases { active: Arc::default(), limit_bytes }
     }
 
-    /// Returns a response body of known length made of `parts`. If slow responses hold too much memory, aborts the
-    /// oldest slow responses. The `parts` vector, without the chunks' bytes, counts against the connection's memory.
-    /// `extensions` are the request's extensions, which identify the connection.
+    /// Returns a response body of known length made of `parts`. If slow responses hold too much
+    /// memory, aborts the oldest slow responses. The `parts` vector, without the chunks' bytes,
+    /// counts against the connection's memory. `extensions` are the request's extensions, which
+    /// identify the connection.
     pub fn body(&self, parts: Vec<Bytes>, extensions: &Extensions) -> Body {
         let list_memory = ResponseMemory::count(extensions, parts.len() * size_of::<Bytes>());
         let bytes = parts.iter().map(Bytes::len).sum();
@@ -71,8 +73,9 @@ impl Leases {
     }
 }
 
-/// Aborts slow responses, oldest first, until the remaining slow responses hold at most `limit_bytes` of
-/// memory. A response is slow once it has been in progress for `slow_after`. `active` is sorted by start time.
+/// Aborts slow responses, oldest first, until the remaining slow responses hold at most
+/// `limit_bytes` of memory. A response is slow once it has been in progress for `slow_after`.
+/// `active` is sorted by start time.
 fn revoke_slow(active: &[Weak<Lease>], limit_bytes: usize, slow_after: Duration) {
     let slow: Vec<Arc<Lease>> = active
         .iter()

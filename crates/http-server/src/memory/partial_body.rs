@@ -1,4 +1,5 @@
-//! Limits how long a request body may take to arrive, and how long it keeps its memory while the peer sends nothing.
+//! Limits how long a request body may take to arrive, and how long it keeps its memory while the
+//! peer sends nothing.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -9,8 +10,9 @@ use tokio::time::{Instant, Sleep, sleep_until};
 use crate::memory::budget::{Budget, BudgetExhausted, Charge};
 use crate::memory::stalled_bodies::Loan;
 
-/// Size of a *part*: the number of body bytes that must arrive within each timeout period. The timer restarts after
-/// each part, so a peer cannot save up time by sending the first parts quickly.
+/// Size of a *part*: the number of body bytes that must arrive within each timeout period. The
+/// timer restarts after each part, so a peer cannot save up time by sending the first parts
+/// quickly.
 pub(crate) const PART: usize = 256 * 1024;
 
 /// A body, or a message of a gRPC stream, that has not arrived in full.
@@ -19,14 +21,15 @@ pub(crate) struct PartialBody {
     budget: Budget,
     timeout: Duration,
     charge: Charge,
-    /// While the reader waits for more bytes, the body's memory reservation (`charge`) is lent back to the budget.
-    /// Another request may then take that memory, which aborts this body.
+    /// While the reader waits for more bytes, the body's memory reservation (`charge`) is lent back
+    /// to the budget. Another request may then take that memory, which aborts this body.
     loan: Option<Loan>,
-    /// The body is timed in parts of [`PART`] bytes. `part_started_at` is the start time of the current
-    /// part, and `part_received` is the number of its bytes received so far.
+    /// The body is timed in parts of [`PART`] bytes. `part_started_at` is the start time of the
+    /// current part, and `part_received` is the number of its bytes received so far.
     part_started_at: Instant,
     part_received: usize,
-    /// The timer of the current part. It is created at the first wait, because most bodies arrive in one piece.
+    /// The timer of the current part. It is created at the first wait, because most bodies arrive
+    /// in one piece.
     deadline: Option<Pin<Box<Sleep>>>,
 }
 
@@ -53,9 +56,9 @@ impl PartialBody {
         }
     }
 
-    /// Resolves when reading the body must be aborted, because the body has timed out or another request has reclaimed
-    /// its memory. Poll this only while waiting for more bytes, because polling lets other requests reclaim that
-    /// memory.
+    /// Resolves when reading the body must be aborted, because the body has timed out or another
+    /// request has reclaimed its memory. Poll this only while waiting for more bytes, because
+    /// polling lets other requests reclaim that memory.
     pub(crate) fn poll_aborted(&mut self, context: &mut Context<'_>) -> Poll<AbortReason> {
         match &self.loan {
             Some(loan) if loan.poll_taken(context).is_ready() => {
@@ -72,8 +75,9 @@ impl PartialBody {
         deadline.as_mut().poll(context).map(|()| AbortReason::Slow)
     }
 
-    /// Records that `bytes` more bytes have arrived. While a body waits for data, other requests may reclaim its
-    /// memory. This call ends that wait, even if `bytes` is zero. Fails if the memory has already been reclaimed.
+    /// Records that `bytes` more bytes have arrived. While a body waits for data, other requests
+    /// may reclaim its memory. This call ends that wait, even if `bytes` is zero. Fails if the
+    /// memory has already been reclaimed.
     pub(crate) fn received(&mut self, bytes: usize) -> Result<(), AbortReason> {
         if let Some(loan) = self.loan.take() {
             self.charge = loan.recover().ok_or(AbortReason::Evicted)?;
@@ -86,8 +90,8 @@ impl PartialBody {
         Ok(())
     }
 
-    /// Grows the body's memory reservation to `bytes`, the total received so far. Waits briefly if the budget is
-    /// exhausted.
+    /// Grows the body's memory reservation to `bytes`, the total received so far. Waits briefly if
+    /// the budget is exhausted.
     pub(crate) async fn grow(&mut self, bytes: usize) -> Result<(), BudgetExhausted> {
         self.charge.grow(&self.budget, bytes).await
     }
@@ -98,7 +102,8 @@ impl PartialBody {
         Ok(())
     }
 
-    /// Returns the size of the body if it is small enough to be exempt from the budget. Otherwise returns 0.
+    /// Returns the size of the body if it is small enough to be exempt from the budget. Otherwise
+    /// returns 0.
     pub(crate) fn uncounted(&self) -> usize {
         self.charge.uncounted()
     }

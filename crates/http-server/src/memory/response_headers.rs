@@ -1,5 +1,6 @@
-//! Limits the memory of response headers, which can repeat long parts of a request: a path, or an id in an error.
-//! On HTTP/2 the headers stay queued after the request has ended, for as long as the peer does not read.
+//! Limits the memory of response headers, which can repeat long parts of a request: a path, or an
+//! id in an error. On HTTP/2 the headers stay queued after the request has ended, for as long as
+//! the peer does not read.
 
 use std::sync::Arc;
 
@@ -8,7 +9,8 @@ use http::{HeaderMap, HeaderValue};
 
 use crate::memory::unread_responses::{ConnectionMemory, MemoryGuard};
 
-/// Maximum length of the percent-encoded message of a gRPC error. gRPC clients accept 8 KiB of headers by default.
+/// Maximum length of the percent-encoded message of a gRPC error. gRPC clients accept 8 KiB of
+/// headers by default.
 const GRPC_MESSAGE_BYTES_MAX: usize = 4096;
 /// Header values of up to this many bytes do not count against the connection's memory limit.
 const FREE_VALUE_BYTES: usize = 512;
@@ -36,8 +38,9 @@ pub(crate) fn limit_headers(headers: &mut HeaderMap, memory: &Arc<ConnectionMemo
         // The conversion cannot fail, because the bytes come from a valid header value.
         if let Ok(counted) = HeaderValue::from_maybe_shared(Bytes::from_owner(counted)) {
             *value = counted;
-            // Mark the value as sensitive, so that HTTP/2 header compression (HPACK) does not cache it. A cached value
-            // would keep counting against the connection's memory after it was sent.
+            // Mark the value as sensitive, so that HTTP/2 header compression (HPACK) does not cache
+            // it. A cached value would keep counting against the connection's memory after it was
+            // sent.
             value.set_sensitive(true);
         }
     }

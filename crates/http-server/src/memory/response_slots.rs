@@ -1,9 +1,10 @@
-//! Limits how many responses each connection prepares at once, because a response takes memory before its first byte is
-//! sent. A request needs a semaphore permit, called a *slot*, to prepare its response.
+//! Limits how many responses each connection prepares at once, because a response takes memory
+//! before its first byte is sent. A request needs a semaphore permit, called a *slot*, to prepare
+//! its response.
 //!
-//! A request with a body takes a slot only once the body has arrived. Otherwise uploads could deadlock: unfinished
-//! uploads would hold all slots, while the unread bodies of the requests that wait for a slot would fill the
-//! connection's flow control window.
+//! A request with a body takes a slot only once the body has arrived. Otherwise uploads could
+//! deadlock: unfinished uploads would hold all slots, while the unread bodies of the requests that
+//! wait for a slot would fill the connection's flow control window.
 
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock, Weak};
@@ -19,12 +20,13 @@ use tokio_util::sync::PollSemaphore;
 use crate::grpc::frames::takes_one_message;
 use crate::limits::RESPONSE_SLOTS;
 
-/// A semaphore that limits how many responses one connection prepares at once. Each permit is called a *slot*. Clones
-/// share the semaphore.
+/// A semaphore that limits how many responses one connection prepares at once. Each permit is
+/// called a *slot*. Clones share the semaphore.
 #[derive(Debug, Clone)]
 pub(crate) struct ResponseSlots(Arc<Semaphore>);
 
-/// A request's semaphore permit to prepare its response. Empty until the request has acquired the permit.
+/// A request's semaphore permit to prepare its response. Empty until the request has acquired the
+/// permit.
 type Slot = OnceLock<Option<OwnedSemaphorePermit>>;
 
 impl ResponseSlots {
@@ -32,14 +34,16 @@ impl ResponseSlots {
         ResponseSlots(Arc::new(Semaphore::new(RESPONSE_SLOTS)))
     }
 
-    /// Runs `handler` on `request`, and limits how many responses the connection prepares at once. The request
-    /// holds a semaphore permit (a slot) from the end of its body until its response starts.
+    /// Runs `handler` on `request`, and limits how many responses the connection prepares at once.
+    /// The request holds a semaphore permit (a slot) from the end of its body until its response
+    /// starts.
     pub(crate) async fn run<F: Future>(
         self,
         request: Request<Body>,
         handler: impl FnOnce(Request<Body>) -> F,
     ) -> F::Output {
-        // Handlers of GET and HEAD requests do not read a body, so these requests take their slot at once.
+        // Handlers of GET and HEAD requests do not read a body, so these requests take their slot
+        // at once.
         let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
         if is_read || request.body().is_end_stream() {
             // `acquire` cannot fail, because the semaphore is never closed.
@@ -63,19 +67,21 @@ impl ResponseSlots {
     }
 }
 
-/// A request body that delays its end until the request has a slot, which is a semaphore permit to prepare a response.
-/// A handler that reads the whole body therefore waits while its connection prepares too many responses.
+/// A request body that delays its end until the request has a slot, which is a semaphore permit to
+/// prepare a response. A handler that reads the whole body therefore waits while its connection
+/// prepares too many responses.
 struct SlotGatedBody {
     body: Body,
     has_ended: bool,
-    /// True if the body is a single gRPC message. Its last frame is then held back until the request has a permit to
-    /// prepare its response. Otherwise tonic would decode the message first, and every waiting request would hold a
-    /// decoded message that no memory limit counts.
+    /// True if the body is a single gRPC message. Its last frame is then held back until the
+    /// request has a permit to prepare its response. Otherwise tonic would decode the message
+    /// first, and every waiting request would hold a decoded message that no memory limit counts.
     is_single: bool,
     held_frame: Option<Frame<Bytes>>,
     slots: PollSemaphore,
-    /// A weak reference to the cell that stores the request's permit to prepare a response. The cell is dropped when
-    /// the response starts. If the request body ends after that, as in a streaming call, it does not wait for a permit.
+    /// A weak reference to the cell that stores the request's permit to prepare a response. The
+    /// cell is dropped when the response starts. If the request body ends after that, as in a
+    /// streaming call, it does not wait for a permit.
     slot: Weak<Slot>,
 }
 
@@ -96,9 +102,9 @@ impl HttpBody for SlotGatedBody {
                 }
                 frame => {
                     self.has_ended = frame.is_none();
-                    // The wait for a permit (below) must not trigger the reader's timeout. So when the body ends, first
-                    // return an empty frame: the reader then sees that `is_end_stream` is true and stops applying the
-                    // timeout.
+                    // The wait for a permit (below) must not trigger the reader's timeout. So when
+                    // the body ends, first return an empty frame: the reader then sees that
+                    // `is_end_stream` is true and stops applying the timeout.
                     return Poll::Ready(frame.or_else(|| Some(Ok(Frame::data(Bytes::new())))));
                 }
             }
@@ -127,8 +133,9 @@ mod tests {
 
     use super::*;
 
-    /// Guards against a memory attack with a thousand gRPC requests that are small on the wire but huge when decoded. A
-    /// request must not be decoded while it waits for a slot (a permit to prepare its response).
+    /// Guards against a memory attack with a thousand gRPC requests that are small on the wire but
+    /// huge when decoded. A request must not be decoded while it waits for a slot (a permit to
+    /// prepare its response).
     #[tokio::test]
     async fn grpc_message_is_incomplete_until_request_has_slot() {
         let slots = ResponseSlots::new();

@@ -1,10 +1,11 @@
-//! Limits the memory of unread responses. A response stays in memory until the peer reads it, and an HTTP/2
-//! peer can request a thousand responses without reading any.
+//! Limits the memory of unread responses. A response stays in memory until the peer reads it, and
+//! an HTTP/2 peer can request a thousand responses without reading any.
 //!
-//! Each chunk is counted from the time it is passed to the connection until it is sent. [`ResponseMemory`] counts
-//! responses that are built in full and then sent in chunks. Incomplete requests are counted too. If the total
-//! exceeds the limit, the principal that holds the most loses its largest connection, so only the offending peer is
-//! affected. All unauthenticated connections count as one principal.
+//! Each chunk is counted from the time it is passed to the connection until it is sent.
+//! [`ResponseMemory`] counts responses that are built in full and then sent in chunks. Incomplete
+//! requests are counted too. If the total exceeds the limit, the principal that holds the most
+//! loses its largest connection, so only the offending peer is affected. All unauthenticated
+//! connections count as one principal.
 
 use std::collections::{BTreeMap, BinaryHeap};
 use std::sync::Arc;
@@ -19,27 +20,29 @@ use tokio::sync::Notify;
 
 use crate::connections::connection_limiter::is_due;
 
-/// Estimated memory of a stream with its headers. Counted from the request's arrival until the whole response is
-/// sent.
+/// Estimated memory of a stream with its headers. Counted from the request's arrival until the
+/// whole response is sent.
 pub(crate) const STREAM_BYTES: usize = 4 * 1024;
 
-/// Estimated memory that a request takes while its handler runs, in addition to [`STREAM_BYTES`]. It is counted from
-/// the request's first poll until its response starts.
+/// Estimated memory that a request takes while its handler runs, in addition to [`STREAM_BYTES`].
+/// It is counted from the request's first poll until its response starts.
 pub(crate) const HANDLER_BYTES: usize = 28 * 1024;
 
-/// Estimated memory that each concurrent stream leaves behind until its connection closes, because the tables of the
-/// HTTP/2 library never shrink.
+/// Estimated memory that each concurrent stream leaves behind until its connection closes, because
+/// the tables of the HTTP/2 library never shrink.
 const TABLE_ENTRY_BYTES: usize = 512;
 
-/// Number of concurrent streams whose table entries are not counted, so that ordinary idle connections count as zero.
+/// Number of concurrent streams whose table entries are not counted, so that ordinary idle
+/// connections count as zero.
 const FREE_TABLE_ENTRIES: usize = 16;
 
-/// Maximum number of memory-accounting guards (`MemoryGuard`) that a single response holds at once: one for its stream,
-/// one for the whole response, and one per chunk being sent. A connection with at most this many guards is assumed to
-/// hold only one response, and may exceed the memory limit.
+/// Maximum number of memory-accounting guards (`MemoryGuard`) that a single response holds at once:
+/// one for its stream, one for the whole response, and one per chunk being sent. A connection with
+/// at most this many guards is assumed to hold only one response, and may exceed the memory limit.
 const SINGLE_RESPONSE_GUARDS_MAX: usize = 4;
 
-/// Maximum memory for requests of a connection that may exceed the memory limit with a single response.
+/// Maximum memory for requests of a connection that may exceed the memory limit with a single
+/// response.
 const SINGLE_REQUEST_BYTES: usize = 1 << 20;
 
 /// Counts the memory of the unread responses of one port. Clones share the count.
@@ -50,13 +53,13 @@ pub(crate) struct UnreadResponses {
 
 #[derive(Debug)]
 struct Shared {
-    /// Memory limit, in bytes, for the unread responses of all connections together. Above it, connections are
-    /// closed.
+    /// Memory limit, in bytes, for the unread responses of all connections together. Above it,
+    /// connections are closed.
     limit: usize,
     total: AtomicUsize,
-    /// When `total` exceeds this threshold, the server scans all connections for those to close. The threshold is
-    /// normally `limit`. It is raised while `total` stays above `limit`, as it may with a single large response, so
-    /// that the costly scan does not run for every chunk.
+    /// When `total` exceeds this threshold, the server scans all connections for those to close.
+    /// The threshold is normally `limit`. It is raised while `total` stays above `limit`, as it may
+    /// with a single large response, so that the costly scan does not run for every chunk.
     next_scan_bytes: AtomicUsize,
     connections: Mutex<Connections>,
 }
@@ -66,8 +69,9 @@ impl Shared {
         self.total.load(Ordering::Relaxed) > self.next_scan_bytes.load(Ordering::Relaxed)
     }
 
-    /// Returns the threshold of total unread bytes at which the server next scans for connections to close. The
-    /// threshold is the limit, or slightly more than the current total if the total already exceeds the limit.
+    /// Returns the threshold of total unread bytes at which the server next scans for connections
+    /// to close. The threshold is the limit, or slightly more than the current total if the total
+    /// already exceeds the limit.
     fn scan_threshold(&self) -> usize {
         let total = self.total.load(Ordering::Relaxed);
         if total > self.limit { total + self.limit / 16 } else { self.limit }
@@ -105,7 +109,8 @@ struct Backlog {
     principal: ConnectionPrincipal,
     guards: AtomicUsize,
     bytes: AtomicUsize,
-    /// The part of `bytes` that stands for the connection's stream tables; see [`TABLE_ENTRY_BYTES`].
+    /// The part of `bytes` that stands for the connection's stream tables; see
+    /// [`TABLE_ENTRY_BYTES`].
     table_bytes: AtomicUsize,
     /// The part of `bytes` that [`MemoryGauge`]s count, which is the memory of requests.
     request_bytes: AtomicUsize,
@@ -149,13 +154,14 @@ impl UnreadResponses {
         Arc::new(ConnectionMemory { unread: self.clone(), backlog, key })
     }
 
-    /// Closes connections until the remaining connections are within the memory limit. Each step closes the largest
-    /// connection of the principal with the most unread bytes. The largest connection of all is exempt if it holds only
-    /// one response: the state of a large cluster can exceed the limit on its own, and clients must still be able to
-    /// fetch that state.
+    /// Closes connections until the remaining connections are within the memory limit. Each step
+    /// closes the largest connection of the principal with the most unread bytes. The largest
+    /// connection of all is exempt if it holds only one response: the state of a large cluster can
+    /// exceed the limit on its own, and clients must still be able to fetch that state.
     fn close_excess_connections(&self) {
         let mut connections = self.shared.connections.lock();
-        // Check again: another thread may have closed connections while this thread waited for the lock.
+        // Check again: another thread may have closed connections while this thread waited for the
+        // lock.
         if !self.shared.is_scan_due() {
             return;
         }
@@ -163,7 +169,8 @@ impl UnreadResponses {
         let held = |backlog: &Arc<Backlog>| backlog.bytes.load(Ordering::Relaxed);
         let is_open = |backlog: &&Arc<Backlog>| !backlog.is_closing.load(Ordering::Relaxed);
         let mut open = Vec::from_iter(connections.all.values().filter(is_open));
-        // Other threads change the sizes during the sort. Cache the keys, because a sort may panic if its keys change.
+        // Other threads change the sizes during the sort. Cache the keys, because a sort may panic
+        // if its keys change.
         open.sort_by_cached_key(|backlog| held(backlog));
         open.pop_if(|largest| largest.is_single_response());
         let mut total = 0;
@@ -172,8 +179,9 @@ impl UnreadResponses {
             let bytes = held(backlog);
             total += bytes;
             let group = by_principal.entry(backlog.principal.principal()).or_default();
-            // When ranking principals by memory, subtract the memory of one idle stream from each authenticated
-            // connection. Otherwise a principal that thousands of agents share would rank first.
+            // When ranking principals by memory, subtract the memory of one idle stream from each
+            // authenticated connection. Otherwise a principal that thousands of agents share would
+            // rank first.
             let allowance = if backlog.principal.is_recorded() { STREAM_BYTES } else { 0 };
             group.push((backlog, bytes, bytes.saturating_sub(allowance)));
         }
@@ -210,22 +218,24 @@ impl ConnectionMemory {
         self.backlog.close.notified().await;
     }
 
-    /// Returns whether all connections together exceed the limit by more than half. That happens when many connections
-    /// grow at once, because a connection that was told to close frees its memory only when its task runs again.
+    /// Returns whether all connections together exceed the limit by more than half. That happens
+    /// when many connections grow at once, because a connection that was told to close frees its
+    /// memory only when its task runs again.
     fn is_far_over_limit(&self) -> bool {
         let shared = &self.unread.shared;
         shared.total.load(Ordering::Relaxed) > shared.limit.saturating_add(shared.limit / 2)
     }
 
-    /// Wraps a chunk of a response, so that it counts against this connection's memory until it is dropped. If
-    /// `is_owned` is false, the chunk is shared or already counted elsewhere, and counts as zero bytes.
+    /// Wraps a chunk of a response, so that it counts against this connection's memory until it is
+    /// dropped. If `is_owned` is false, the chunk is shared or already counted elsewhere, and
+    /// counts as zero bytes.
     pub(crate) fn track_chunk(self: &Arc<Self>, bytes: Bytes, is_owned: bool) -> UnsentChunk {
         let counted = if is_owned { bytes.len() } else { 0 };
         UnsentChunk { bytes, _memory: self.count(counted) }
     }
 
-    /// Counts a new stream like [`Self::count`]. If the connection has never been this busy, also counts the growth of
-    /// its stream tables, until the connection closes.
+    /// Counts a new stream like [`Self::count`]. If the connection has never been this busy, also
+    /// counts the growth of its stream tables, until the connection closes.
     pub(crate) fn count_stream(self: &Arc<Self>, bytes: usize) -> MemoryGuard {
         // Every open stream holds at least one guard, so the number of guards is an upper bound.
         let streams = self.backlog.guards.load(Ordering::Relaxed);
@@ -271,19 +281,21 @@ impl Drop for ConnectionMemory {
     }
 }
 
-/// Lets a handler count the memory of a response that has not been passed to the connection yet. The server adds this
-/// to each request's extensions.
+/// Lets a handler count the memory of a response that has not been passed to the connection yet.
+/// The server adds this to each request's extensions.
 #[derive(Debug, Clone)]
 pub struct ResponseMemory(pub(crate) Arc<ConnectionMemory>);
 
 impl ResponseMemory {
-    /// Counts `bytes` for the connection of the request with these extensions, until the result is dropped.
+    /// Counts `bytes` for the connection of the request with these extensions, until the result is
+    /// dropped.
     pub fn count(extensions: &Extensions, bytes: usize) -> Option<MemoryGuard> {
         extensions.get().map(|Self(connection)| connection.count(bytes))
     }
 }
 
-/// Counts the error messages that wait in the queue of a response stream, because a client may never read them.
+/// Counts the error messages that wait in the queue of a response stream, because a client may
+/// never read them.
 #[derive(Debug, Clone)]
 pub struct QueuedErrors(Option<ResponseMemory>);
 
@@ -314,11 +326,13 @@ impl Drop for MemoryGuard {
     }
 }
 
-/// The varying memory of a connection's requests, which counts towards the connection until this value is dropped.
+/// The varying memory of a connection's requests, which counts towards the connection until this
+/// value is dropped.
 #[derive(Debug)]
 pub(crate) struct MemoryGauge {
     connection: Arc<ConnectionMemory>,
-    /// Values up to this size count as zero, so that ordinary requests do not touch the shared counters.
+    /// Values up to this size count as zero, so that ordinary requests do not touch the shared
+    /// counters.
     free_bytes: usize,
     counted: AtomicUsize,
 }
@@ -342,7 +356,8 @@ impl MemoryGauge {
         }
     }
 
-    /// Returns whether the gauge counts any bytes while all connections together are far above the memory limit.
+    /// Returns whether the gauge counts any bytes while all connections together are far above the
+    /// memory limit.
     pub(crate) fn adds_to_overload(&self) -> bool {
         self.counted.load(Ordering::Relaxed) > 0 && self.connection.is_far_over_limit()
     }
@@ -428,8 +443,8 @@ mod tests {
         assert!(unread.shared.connections.lock().all.is_empty());
     }
 
-    /// Regression test: a client requested 900 listings and read none of them. The responses were built in full but not
-    /// counted against the memory limit, and took 2 GB of a master's memory.
+    /// Regression test: a client requested 900 listings and read none of them. The responses were
+    /// built in full but not counted against the memory limit, and took 2 GB of a master's memory.
     #[test]
     fn counts_responses_not_yet_passed_to_the_connection() {
         let unread = UnreadResponses::new(FREE_BYTES);
@@ -447,8 +462,8 @@ mod tests {
         assert_eq!(unread.shared.total.load(Ordering::Relaxed), 0);
     }
 
-    /// Regression test: thousands of unfinished TLS handshakes made the master close the stream of a framework, because
-    /// that stream used more buffer memory than any single handshake.
+    /// Regression test: thousands of unfinished TLS handshakes made the master close the stream of
+    /// a framework, because that stream used more buffer memory than any single handshake.
     #[test]
     fn many_small_connections_do_not_displace_another_principal() {
         for attacker in [None, Some("attacker")] {
@@ -473,7 +488,8 @@ mod tests {
         assert!(!agents.iter().any(|agent| is_closed(agent)));
     }
 
-    /// The attack: each connection opens a thousand streams at once, reads the responses, and then stays idle.
+    /// The attack: each connection opens a thousand streams at once, reads the responses, and then
+    /// stays idle.
     #[test]
     fn idle_connections_keep_paying_for_their_most_streams() {
         let unread = UnreadResponses::new(4 << 20);

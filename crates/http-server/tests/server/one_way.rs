@@ -15,7 +15,8 @@ use tokio::time::timeout;
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 const REQUEST: &[u8] = b"POST / HTTP/1.1\r\nContent-Length: 1\r\n\r\nx";
 
-/// Starts a server. Returns its address, and a guard for each request that it has handled to the end.
+/// Starts a server. Returns its address, and a guard for each request that it has handled to the
+/// end.
 async fn start_server() -> (SocketAddr, mpsc::Receiver<KeepOpen>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (address, (sender, handled)) = (listener.local_addr().unwrap(), mpsc::channel(1));

@@ -18,11 +18,12 @@ use tokio::time::{Instant, sleep, timeout};
 
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 const CHUNK_BYTES: usize = 64 * 1024;
-/// Maximum bytes in the server's buffers and both socket buffers (`tcp_wmem` and `tcp_rmem`: 4 and 6 MiB).
+/// Maximum bytes in the server's buffers and both socket buffers (`tcp_wmem` and `tcp_rmem`: 4 and
+/// 6 MiB).
 const BUFFERED_BYTES_MAX: usize = 12 * 1024 * 1024;
 
-/// `SHORT_RESPONSE_BYTES` is the size of a small response. `UNREAD_LIMIT` is the server's limit for the total
-/// size of unread responses.
+/// `SHORT_RESPONSE_BYTES` is the size of a small response. `UNREAD_LIMIT` is the server's limit for
+/// the total size of unread responses.
 const SHORT_RESPONSE_BYTES: usize = 47 * 1024;
 const UNREAD_LIMIT: usize = 3 * 1024 * 1024;
 
@@ -113,7 +114,8 @@ async fn disconnects_non_reading_peer_after_bounded_output() {
 const CLOSED_WINDOW: &[u8] =
     b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\x06\x04\0\0\0\0\0\0\x04\0\0\0\0";
 
-/// Encodes `GET http://x PATH` for a stream. Uses the HPACK static table except for the path and authority.
+/// Encodes `GET http://x PATH` for a stream. Uses the HPACK static table except for the path and
+/// authority.
 fn http2_get(stream: u32, path: &str) -> Vec<u8> {
     let length = u8::try_from(path.len()).unwrap();
     let head = [&[0x82, 0x86, 0x04, length][..], path.as_bytes(), &[0x01, 1], b"x"].concat();
@@ -124,7 +126,8 @@ fn http2_get(stream: u32, path: &str) -> Vec<u8> {
 /// Regression test: a thousand 47 KB responses per connection took 2 GB on a master.
 #[tokio::test]
 async fn a_peer_with_many_unread_answers_loses_its_connection() {
-    // Use a very long peer timeout, so that only the limit on unread responses can close the connection.
+    // Use a very long peer timeout, so that only the limit on unread responses can close the
+    // connection.
     let server = Server::start(10 * TEST_TIMEOUT).await;
     let encode_requests = |count: u32| {
         let requests = (0..count).flat_map(|number| http2_get(2 * number + 1, "/short"));
@@ -170,8 +173,8 @@ async fn peers_with_large_incomplete_requests_lose_their_connections() {
     assert!(response.ends_with("here"), "{response}");
 }
 
-/// Regression test: peers sent 9 MB of requests and read none of the responses. The open streams took 1 GB of a
-/// master's memory.
+/// Regression test: peers sent 9 MB of requests and read none of the responses. The open streams
+/// took 1 GB of a master's memory.
 #[tokio::test]
 async fn a_peer_with_many_unanswered_streams_loses_its_connection() {
     let server = Server::start(10 * TEST_TIMEOUT).await;
@@ -191,8 +194,8 @@ async fn stalled_uploads_do_not_block_other_requests() {
     let server = Server::start(10 * TEST_TIMEOUT).await;
     let upload = |stream: u32| {
         let mut request = http2_get(stream, "/upload");
-        // Turn the GET request into a POST request whose body is still to come: clear the frame's END_STREAM flag (byte
-        // 4), and set the HPACK entry for `:method: POST` (byte 9).
+        // Turn the GET request into a POST request whose body is still to come: clear the frame's
+        // END_STREAM flag (byte 4), and set the HPACK entry for `:method: POST` (byte 9).
         (request[4], request[9]) = (4, 0x83);
         // Add `content-length: 5`, and adjust the frame's length (byte 2).
         request.extend(b"\x0f\x0d\x015");
@@ -211,16 +214,17 @@ async fn stalled_uploads_do_not_block_other_requests() {
     }
 }
 
-/// The client reads from the socket, so no write timeout closes the connection. But the client never sends a
-/// WINDOW_UPDATE, so the server must stop producing the endless response once its send buffer is full.
+/// The client reads from the socket, so no write timeout closes the connection. But the client
+/// never sends a WINDOW_UPDATE, so the server must stop producing the endless response once its
+/// send buffer is full.
 #[tokio::test]
 async fn an_http2_stream_without_a_window_costs_one_buffer() {
     let server = Server::start(TEST_TIMEOUT).await;
     let mut request = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0".to_vec();
     request.extend(http2_get(1, "/endless"));
     let mut peer = server.send(&request).await;
-    // Read as many bytes as HTTP/2's default flow control window allows the server to send. The count includes frame
-    // headers, so the loop ends slightly before the window is used up.
+    // Read as many bytes as HTTP/2's default flow control window allows the server to send. The
+    // count includes frame headers, so the loop ends slightly before the window is used up.
     let mut received = 0;
     let mut buffer = vec![0; CHUNK_BYTES];
     while received < 65_535 {
@@ -239,8 +243,8 @@ async fn an_http2_stream_without_a_window_costs_one_buffer() {
     server.wait_until_all_closed().await;
 }
 
-/// The time limit and the memory budget of gRPC messages apply only with the `Content-Type` of gRPC, so no other
-/// request may reach a gRPC method.
+/// The time limit and the memory budget of gRPC messages apply only with the `Content-Type` of
+/// gRPC, so no other request may reach a gRPC method.
 #[tokio::test]
 async fn serves_grpc_methods_only_for_post_with_grpc_content_type() {
     let server = Server::start(TEST_TIMEOUT).await;

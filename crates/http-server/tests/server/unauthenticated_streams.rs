@@ -1,4 +1,5 @@
-//! Endless unauthenticated streams, such as gRPC health watches, must not lock out authenticated callers.
+//! Endless unauthenticated streams, such as gRPC health watches, must not lock out authenticated
+//! callers.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -55,8 +56,8 @@ async fn endless() -> Body {
     Body::from_stream(first.chain(futures::stream::pending()))
 }
 
-/// Regression test: bodies just under 64 KB are exempt from the memory budget. Unauthenticated peers sent so many of
-/// these bodies that they took 1.6 GB of a master's memory.
+/// Regression test: bodies just under 64 KB are exempt from the memory budget. Unauthenticated
+/// peers sent so many of these bodies that they took 1.6 GB of a master's memory.
 #[tokio::test]
 async fn limits_memory_of_unauthenticated_peers() {
     const UNAUTHENTICATED_PEERS: usize = 100;
@@ -91,7 +92,8 @@ async fn limits_memory_of_unauthenticated_peers() {
     assert_eq!(error.kind(), std::io::ErrorKind::WouldBlock);
 }
 
-/// The attack: the HPACK table of an idle connection keeps the read buffers of its earlier requests in memory.
+/// The attack: the HPACK table of an idle connection keeps the read buffers of its earlier requests
+/// in memory.
 #[tokio::test]
 async fn counts_earlier_requests_of_idle_unauthenticated_peers() {
     let router = authenticator().wrap(Router::new().route("/watch", get(async || "begun")));
@@ -150,7 +152,8 @@ async fn unauthenticated_streams_do_not_lock_out_authenticated_callers() {
     drop((later, events));
 }
 
-/// Regression test: a principal without permissions held a stream on every connection, and locked out everyone else.
+/// Regression test: a principal without permissions held a stream on every connection, and locked
+/// out everyone else.
 #[tokio::test]
 async fn streams_of_one_principal_do_not_lock_out_other_principals() {
     let router = Router::new().route("/events", get(endless));
@@ -173,8 +176,8 @@ async fn streams_of_one_principal_do_not_lock_out_other_principals() {
     assert_eq!(error.kind(), std::io::ErrorKind::WouldBlock);
 }
 
-/// Opens an HTTP/2 connection and sends `requests` GET requests in one write. Waits until `responses`
-/// response bodies have begun to arrive.
+/// Opens an HTTP/2 connection and sends `requests` GET requests in one write. Waits until
+/// `responses` response bodies have begun to arrive.
 async fn send_burst(
     address: SocketAddr,
     path: &str,
@@ -182,8 +185,8 @@ async fn send_burst(
     requests: usize,
     responses: usize,
 ) -> TcpStream {
-    // Encode the headers with HPACK. `:method` and `:scheme` come from the static table. `:path`, `:authority` and
-    // `authorization` (table entries 4, 1 and 23) have literal values.
+    // Encode the headers with HPACK. `:method` and `:scheme` come from the static table. `:path`,
+    // `:authority` and `authorization` (table entries 4, 1 and 23) have literal values.
     let literal = |name: &[u8], value: &[u8]| [name, &[value.len() as u8], value].concat();
     let mut block =
         [literal(&[0x82, 0x86, 4], path.as_bytes()), literal(&[1], b"localhost")].concat();
@@ -204,7 +207,8 @@ async fn send_burst(
     stream
 }
 
-/// Regression test: 600 connections with a thousand streams each took 1.3 GB and made a leader lose its leadership.
+/// Regression test: 600 connections with a thousand streams each took 1.3 GB and made a leader lose
+/// its leadership.
 #[tokio::test]
 async fn accepts_few_streams_until_the_peer_is_authenticated() {
     let router =
@@ -212,8 +216,8 @@ async fn accepts_few_streams_until_the_peer_is_authenticated() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let limiter = ConnectionLimiter::new(CONNECTIONS, true);
-    // Use a low memory limit. If the server accepted a thousand streams from one peer, they would exceed the limit, and
-    // the server would close that connection.
+    // Use a low memory limit. If the server accepted a thousand streams from one peer, they would
+    // exceed the limit, and the server would close that connection.
     let limits = Limits { unread: 3 << 20, ..Limits::new(CONNECTIONS) };
     let (router, budget) = (authenticator().wrap(router), Budget::new(1 << 20));
     tokio::spawn(serve(

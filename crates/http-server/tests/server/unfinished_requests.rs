@@ -38,7 +38,8 @@ const LENGTH_60000: &[u8] = b"\x0f\x0d\x0560000";
 
 const CONNECT: &str = "/mezzo.v1.Test/Connect";
 
-/// Starts a server whose timeouts never expire during a test, so that only the memory limit closes connections.
+/// Starts a server whose timeouts never expire during a test, so that only the memory limit closes
+/// connections.
 async fn start_server(memory_limit: usize) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -94,7 +95,8 @@ async fn send(address: SocketAddr, bytes: &[u8]) -> TcpStream {
     stream
 }
 
-/// Reads until `count` responses to `GET /` have arrived. Returns false if the server closes the connection first.
+/// Reads until `count` responses to `GET /` have arrived. Returns false if the server closes the
+/// connection first.
 async fn read_responses(stream: &mut TcpStream, count: usize) -> bool {
     let mut received = Vec::new();
     while received.windows(6).filter(|window| window == b"answer").count() < count {
@@ -106,11 +108,13 @@ async fn read_responses(stream: &mut TcpStream, count: usize) -> bool {
     true
 }
 
-/// Sends `batches` to a new server, each followed by `GET /`. Returns whether the server keeps the connection open.
-/// The request numbers of a batch must be at least `1000 * its index`, and less than the next multiple of 1000.
+/// Sends `batches` to a new server, each followed by `GET /`. Returns whether the server keeps the
+/// connection open. The request numbers of a batch must be at least `1000 * its index`, and less
+/// than the next multiple of 1000.
 async fn survives(memory_limit: usize, batches: &[Vec<u8>]) -> bool {
     let mut peer = send(start_server(memory_limit).await, PREFACE).await;
-    // Add an empty batch, because the server may answer a request just before it closes the connection.
+    // Add an empty batch, because the server may answer a request just before it closes the
+    // connection.
     for (index, batch) in batches.iter().chain([&Vec::new()]).enumerate() {
         let _ = peer.write_all(&[batch, &get_root(1000 * index + 999)[..]].concat()).await;
         if !read_responses(&mut peer, 1).await {
@@ -120,7 +124,8 @@ async fn survives(memory_limit: usize, batches: &[Vec<u8>]) -> bool {
     true
 }
 
-/// Asserts that the connection is closed because of the memory limit, not because of a protocol violation.
+/// Asserts that the connection is closed because of the memory limit, not because of a protocol
+/// violation.
 async fn assert_exceeds_limit(batches: &[Vec<u8>]) {
     assert!(survives(100 * MEMORY_LIMIT, batches).await, "the requests should be valid");
     assert!(!survives(MEMORY_LIMIT, batches).await, "the connection should be closed");
@@ -137,7 +142,8 @@ fn unfinished_posts(path: &str, headers: &[u8], body: &[u8]) -> [Vec<u8>; 1] {
     [(0..STREAMS).flat_map(|request| unfinished_post(request, path, headers, body)).collect()]
 }
 
-/// Shows that the tests below exceed the limit through their headers and bodies, not through their number of streams.
+/// Shows that the tests below exceed the limit through their headers and bodies, not through their
+/// number of streams.
 #[tokio::test]
 async fn keeps_a_connection_with_tiny_unfinished_requests() {
     assert!(survives(MEMORY_LIMIT, &unfinished_posts("/upload", LENGTH_2, b"{")).await);
@@ -152,7 +158,8 @@ async fn closes_a_connection_whose_requests_hold_many_headers() {
     assert_exceeds_limit(&unfinished_posts("/upload", &headers, b"{")).await;
 }
 
-/// Regression test: bodies that were just small enough to be exempt from the budget took 900 MB of a master.
+/// Regression test: bodies that were just small enough to be exempt from the budget took 900 MB of
+/// a master.
 #[tokio::test]
 async fn closes_a_connection_with_many_unfinished_small_bodies() {
     for headers in [LENGTH_60000, b"", GRPC] {
@@ -166,7 +173,8 @@ async fn closes_a_connection_with_many_unfinished_small_messages() {
     assert_exceeds_limit(&unfinished_posts(CONNECT, GRPC, b"\0\0\0\xea\x60")).await;
 }
 
-/// Regression test: eight connections with unread responses held 740 MB of a master in request trailers.
+/// Regression test: eight connections with unread responses held 740 MB of a master in request
+/// trailers.
 #[tokio::test]
 async fn closes_a_connection_that_sends_request_trailers() {
     let request = frame(HEADERS, END_HEADERS, 0, &request_line(GET, "/stalled"));
@@ -175,8 +183,8 @@ async fn closes_a_connection_that_sends_request_trailers() {
     assert!(!survives(MEMORY_LIMIT, &[[request, trailers].concat()]).await);
 }
 
-/// The attack: each small DATA frame that no handler reads keeps a whole read buffer in memory, because it is followed
-/// by a large frame of an unknown type.
+/// The attack: each small DATA frame that no handler reads keeps a whole read buffer in memory,
+/// because it is followed by a large frame of an unknown type.
 #[tokio::test]
 async fn closes_a_connection_with_much_unread_data() {
     let batches = |path| {
@@ -192,7 +200,8 @@ async fn closes_a_connection_with_much_unread_data() {
     assert_exceeds_limit(&batches("/stalled")).await;
 }
 
-/// The attack: tiny frames arrive together with their request's headers, and each takes an entry in a queue.
+/// The attack: tiny frames arrive together with their request's headers, and each takes an entry in
+/// a queue.
 #[tokio::test]
 async fn closes_a_connection_with_many_tiny_frames() {
     let request = unfinished_post(0, "/stalled", b"", b"{");
@@ -215,8 +224,8 @@ async fn does_not_count_discarded_data_after_a_refused_request() {
     assert!(survives(MEMORY_LIMIT, &batches).await);
 }
 
-/// Agents keep their streams open for ever. If the server kept counting even a little freed memory per stream, a large
-/// cluster would exceed the memory limit for connections.
+/// Agents keep their streams open for ever. If the server kept counting even a little freed memory
+/// per stream, a large cluster would exceed the memory limit for connections.
 #[tokio::test]
 async fn stops_counting_headers_and_messages_of_a_long_lived_stream() {
     let headers = [GRPC, &[0x90; 95]].concat();
@@ -227,15 +236,16 @@ async fn stops_counting_headers_and_messages_of_a_long_lived_stream() {
     assert!(survives(MEMORY_LIMIT / 2, &Vec::from_iter((0..150).map(open))).await);
 }
 
-/// Regression test: each connection opened a thousand streams, read all responses, and then stayed idle. The stream
-/// tables of such connections took 1.4 GB of a master.
+/// Regression test: each connection opened a thousand streams, read all responses, and then stayed
+/// idle. The stream tables of such connections took 1.4 GB of a master.
 #[tokio::test]
 async fn closes_idle_connections_with_large_stream_tables() {
     const CONNECTIONS: usize = 60;
     const BURST: usize = 500;
     // One burst fits in this limit, but the tables that all bursts leave behind do not.
     let address = start_server(4 * MEMORY_LIMIT).await;
-    // Open all streams before any response can complete: set the initial window of streams to 0, and raise it later.
+    // Open all streams before any response can complete: set the initial window of streams to 0,
+    // and raise it later.
     let window = |size: u32| [&b"\0\0\x06\x04\0\0\0\0\0\0\x04"[..], &size.to_be_bytes()].concat();
     let requests = Vec::from_iter((0..BURST).flat_map(get_root));
     let burst = [PREFACE, &window(0), &requests, &window(65_535)].concat();

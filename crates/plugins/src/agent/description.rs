@@ -9,7 +9,8 @@ use mezzo_types::{Attributes, Resources, UNRESERVED_ROLE, Value};
 
 use super::InvalidResponse;
 
-/// Returns the total of each resource. Omits reservations and volumes, whose descriptions can hold secrets.
+/// Returns the total of each resource. Omits reservations and volumes, whose descriptions can hold
+/// secrets.
 pub fn amounts(resources: &Resources) -> BTreeMap<String, Amount> {
     let mut amounts = BTreeMap::<String, Amount>::new();
     for (name, quantity) in resources.quantities().iter() {
@@ -28,7 +29,8 @@ pub fn amounts(resources: &Resources) -> BTreeMap<String, Amount> {
     amounts
 }
 
-/// Validates the response to `Describe`. Unknown calls are allowed, because the plugin may be newer than the agent.
+/// Validates the response to `Describe`. Unknown calls are allowed, because the plugin may be newer
+/// than the agent.
 pub(crate) fn validate(description: DescribeResponse) -> Result<DescribeResponse, InvalidResponse> {
     attributes(&description)?;
     resources(&description.resources, UNRESERVED_ROLE)?;

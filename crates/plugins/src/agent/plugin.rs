@@ -30,7 +30,8 @@ const RESPONSE_BYTES_MAX: usize = 64 << 10;
 pub(super) struct Plugin {
     pub(super) flag: PluginFlag,
     pub(super) health: Arc<Health>,
-    /// The description that the agent started with; `None` if the plugin was down and had never been described.
+    /// The description that the agent started with; `None` if the plugin was down and had never
+    /// been described.
     pub(super) description: Option<DescribeResponse>,
     pub(super) link: watch::Sender<Link>,
     slots: Semaphore,
@@ -38,8 +39,9 @@ pub(super) struct Plugin {
 
 /// The state that the calls share with the session.
 ///
-/// A call waits for each `Synchronize` that was requested before the call began. A later `Synchronize` lists the call's
-/// container, so it may overlap with the call. Continual failures therefore cannot starve other calls.
+/// A call waits for each `Synchronize` that was requested before the call began. A later
+/// `Synchronize` lists the call's container, so it may overlap with the call. Continual failures
+/// therefore cannot starve other calls.
 #[derive(Debug, Default)]
 pub(super) struct Link {
     /// Set after the first `Synchronize` of a connection.
@@ -52,7 +54,8 @@ pub(super) struct Link {
     pub(super) synchronized: u64,
 }
 
-/// Requests a `Synchronize` when it is dropped, which also covers a launch that is cancelled during a call.
+/// Requests a `Synchronize` when it is dropped, which also covers a launch that is cancelled during
+/// a call.
 struct FailureGuard<'a>(&'a watch::Sender<Link>);
 
 impl Drop for FailureGuard<'_> {
@@ -86,8 +89,8 @@ impl Plugin {
             || self.provides_for(container)
     }
 
-    /// Returns whether an update would give a container the plugin's resources without any call, and so bypass the
-    /// plugin's part of a launch.
+    /// Returns whether an update would give a container the plugin's resources without any call,
+    /// and so bypass the plugin's part of a launch.
     pub(super) fn misses(&self, before: &Container, after: &Container) -> bool {
         let launch_calls = [Call::Prepare, Call::Isolate, Call::Attach];
         !self.applies_to(before)
@@ -109,8 +112,8 @@ impl Plugin {
         Ok((connection, closed, description))
     }
 
-    /// Makes a call about a container. Returns the default value if the plugin does not implement the call, or if the
-    /// call fails under `on-failure=ignore`.
+    /// Makes a call about a container. Returns the default value if the plugin does not implement
+    /// the call, or if the call fails under `on-failure=ignore`.
     pub(super) async fn call<R: FromWire + Default + Send + Sync + 'static, T: Default>(
         &self,
         call: Call,
@@ -204,7 +207,8 @@ pub(crate) async fn unary<Q: Message + 'static, R: FromWire + Send + Sync + 'sta
     Ok(response.await?.into_inner())
 }
 
-/// Calls `Watch`. Some gRPC libraries respond only with the first limitation, so the call has no timeout.
+/// Calls `Watch`. Some gRPC libraries respond only with the first limitation, so the call has no
+/// timeout.
 pub(crate) async fn limitations(connection: Connection) -> Result<Streaming<Limitation>, Status> {
     let mut client = AgentPluginClient::with_origin(connection, ORIGIN.clone())
         .max_decoding_message_size(RESPONSE_BYTES_MAX);

@@ -15,7 +15,8 @@ use crate::health::shortened;
 pub(super) const LABEL_BYTES_MAX: usize = 4096;
 
 pub(crate) fn hooks(response: PrepareResponse) -> Result<PrepareResponse, InvalidResponse> {
-    // A mistake elsewhere in the response must not turn a rejection into a failure, which may be ignored.
+    // A mistake elsewhere in the response must not turn a rejection into a failure, which may be
+    // ignored.
     if !response.rejection.is_empty() {
         return Ok(response);
     }

@@ -1,4 +1,5 @@
-//! The start of an agent with plugins: gets their descriptions, and adds their attributes and resources.
+//! The start of an agent with plugins: gets their descriptions, and adds their attributes and
+//! resources.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -70,8 +71,8 @@ impl AgentPlugins {
         Ok(AgentPlugins { plugins: flags.iter().map(plugin).collect(), store, ..Self::default() })
     }
 
-    /// Gets the plugins' descriptions. For a plugin that is down, a new agent waits, and an agent that has registered
-    /// before uses the stored description, if any.
+    /// Gets the plugins' descriptions. For a plugin that is down, a new agent waits, and an agent
+    /// that has registered before uses the stored description, if any.
     pub async fn describe(&mut self, is_new_agent: bool) {
         let store = &self.store;
         let describe = self.plugins.iter_mut().map(|plugin| async move {
@@ -87,7 +88,8 @@ impl AgentPlugins {
         join_all(describe).await;
     }
 
-    /// Adds the plugins' attributes and resources to `info`. The resources are reserved for `default_role`.
+    /// Adds the plugins' attributes and resources to `info`. The resources are reserved for
+    /// `default_role`.
     ///
     /// # Errors
     /// A name is already in use, or the attributes are too large.
@@ -111,8 +113,8 @@ impl AgentPlugins {
         Ok(())
     }
 
-    /// Stores the descriptions for the next start. Call it once the agent has recovered with them. A failure
-    /// is only logged, because an agent must be able to start on a full disk.
+    /// Stores the descriptions for the next start. Call it once the agent has recovered with them.
+    /// A failure is only logged, because an agent must be able to start on a full disk.
     pub fn save_descriptions(&self) {
         for (plugin, description) in self.descriptions() {
             if let Err(error) = self.store.save_description(plugin, description) {

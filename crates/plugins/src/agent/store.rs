@@ -1,4 +1,5 @@
-//! The files that let an agent restart without its plugins: `descriptions/PLUGIN` and `containers/ID`.
+//! The files that let an agent restart without its plugins: `descriptions/PLUGIN` and
+//! `containers/ID`.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder};
@@ -12,8 +13,8 @@ use prost::Message;
 
 use super::Isolation;
 
-/// A container with the results of its launch. Omits the environment, which may hold secrets. Field numbers must never
-/// change.
+/// A container with the results of its launch. Omits the environment, which may hold secrets. Field
+/// numbers must never change.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Record {
     #[prost(message, required, tag = "1")]

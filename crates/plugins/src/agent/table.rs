@@ -43,8 +43,9 @@ impl Table {
         self.with(id, |record| record.container.clone())
     }
 
-    /// Returns the containers for `Synchronize`, without the fields whose size a framework controls. One framework could
-    /// otherwise push the request over the plugin's size limit, and so stop all launches.
+    /// Returns the containers for `Synchronize`, without the fields whose size a framework
+    /// controls. One framework could otherwise push the request over the plugin's size limit, and
+    /// so stop all launches.
     pub(super) fn list(&self) -> Vec<Container> {
         let summary = |Entry { record: Record { container, .. }, .. }: &Entry| Container {
             id: container.id.clone(),
@@ -84,8 +85,8 @@ impl Table {
         self.pending_cleanups.send_if_modified(|ids| ids.remove(id));
     }
 
-    /// Waits for the cleanups that are pending now. Gives up after `timeout`, because a container with a process that
-    /// is stuck in the kernel is never cleaned up.
+    /// Waits for the cleanups that are pending now. Gives up after `timeout`, because a container
+    /// with a process that is stuck in the kernel is never cleaned up.
     pub(super) async fn wait_for_cleanups(&self, timeout: Duration) {
         let mut pending = self.pending_cleanups.subscribe();
         let earlier = pending.borrow().clone();

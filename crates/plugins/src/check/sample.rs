@@ -39,8 +39,8 @@ pub(super) fn container(description: &DescribeResponse) -> Container {
     }
 }
 
-/// Starts a process for `Attach`. It has its own namespaces, so that the plugin does not change the host's mounts or
-/// network. It exits when the result is dropped.
+/// Starts a process for `Attach`. It has its own namespaces, so that the plugin does not change the
+/// host's mounts or network. It exits when the result is dropped.
 pub(super) async fn process() -> Option<Child> {
     let mut command = Command::new("unshare");
     command.args(["--map-root-user", "--mount", "--net", "--ipc", "--uts"]);

@@ -22,9 +22,10 @@ use crate::transport::Inbox;
 /// Number of messages buffered for the connection.
 const SEND_BUFFER_MESSAGES: usize = 16;
 
-/// Initial and maximum reconnect delay. The delay doubles after each failed attempt. The initial delay is short, so
-/// that a dead peer is detected early. Only a refused connection shows that the peer's process is gone. A dying process
-/// may still accept the first attempt, so the second attempt must follow soon.
+/// Initial and maximum reconnect delay. The delay doubles after each failed attempt. The initial
+/// delay is short, so that a dead peer is detected early. Only a refused connection shows that the
+/// peer's process is gone. A dying process may still accept the first attempt, so the second
+/// attempt must follow soon.
 const RETRY_INITIAL: Duration = Duration::from_millis(2);
 const RETRY_MAX: Duration = Duration::from_millis(128);
 /// Reconnect delay after a rejected handshake.
@@ -79,8 +80,9 @@ impl Dialler {
                     was_up = true;
                     logged_reason.clear();
                     self.inbox.unreachable(self.node_id);
-                    // Reconnect immediately: if the new connection is refused, the peer's process is gone, and the
-                    // log learns that early. Wait first only if the broken connection was short-lived.
+                    // Reconnect immediately: if the new connection is refused, the peer's process
+                    // is gone, and the log learns that early. Wait first only if the broken
+                    // connection was short-lived.
                     retry_delay = RETRY_INITIAL;
                     if started_at.elapsed() < RETRY_MAX {
                         self.wait(flap_delay).await;
@@ -116,8 +118,8 @@ impl Dialler {
         }
     }
 
-    /// Sleeps for `duration`. Meanwhile discards the messages for the peer, because they would be stale after
-    /// the sleep.
+    /// Sleeps for `duration`. Meanwhile discards the messages for the peer, because they would be
+    /// stale after the sleep.
     async fn wait(&mut self, duration: Duration) {
         let sleep = tokio::time::sleep(duration);
         tokio::pin!(sleep);
@@ -165,8 +167,8 @@ impl Dialler {
         self.send_queued(has_sent_group, peer_hello, responses, sender).await
     }
 
-    /// Sends the queued raft messages to the peer until the stream ends. `has_sent_group` is true if this node's
-    /// handshake has already told the peer this node's group id.
+    /// Sends the queued raft messages to the peer until the stream ends. `has_sent_group` is true
+    /// if this node's handshake has already told the peer this node's group id.
     async fn send_queued(
         &mut self,
         mut has_sent_group: bool,
@@ -180,8 +182,9 @@ impl Dialler {
         let mut next = None;
         loop {
             tokio::select! {
-                // Cancel-safe. The peer repeats its handshake message (`Hello`) when it learns its group id or applies
-                // this node's removal. If the peer ends its response stream, the connection counts as broken.
+                // Cancel-safe. The peer repeats its handshake message (`Hello`) when it learns its
+                // group id or applies this node's removal. If the peer ends its response stream,
+                // the connection counts as broken.
                 response = responses.message() => match response {
                     Ok(Some(hello)) => {
                         if let Err(reason) = receive_hello(&self.inbox, &hello) {
@@ -192,8 +195,8 @@ impl Dialler {
                     Err(status) if status.code() == Code::FailedPrecondition => return status.into(),
                     Ok(None) | Err(_) => return DialOutcome::Broken,
                 },
-                // This node has just learned its group id, so check the peer's handshake again against that id.
-                // Cancel-safe: the same pinned future is polled in each iteration.
+                // This node has just learned its group id, so check the peer's handshake again
+                // against that id. Cancel-safe: the same pinned future is polled in each iteration.
                 () = &mut group_known, if !has_sent_group && next.is_none() => {
                     has_sent_group = true;
                     if let Err(reason) = receive_hello(&self.inbox, &peer_hello) {
@@ -207,8 +210,8 @@ impl Dialler {
                     self.count_dequeued(&message);
                     next = Some(Message { part: Some(message::Part::Raft(Bytes::from(message))) });
                 }
-                // Wait for space in the outgoing stream's buffer. Cancel-safe: the message stays in `next` until that
-                // space is reserved.
+                // Wait for space in the outgoing stream's buffer. Cancel-safe: the message stays in
+                // `next` until that space is reserved.
                 permit = sender.reserve(), if next.is_some() => match (permit, next.take()) {
                     (Ok(permit), Some(next)) => permit.send(next),
                     _ => return DialOutcome::Broken,

@@ -103,8 +103,9 @@ impl LocalIdentity {
                 Err(HandshakeError::OtherGroup { from, peer_group, own_id, own_group })
             }
             (Some(_), Some(_)) => Ok(()),
-            // If either node does not know its group id yet, compare the hashes of their initial members instead. A
-            // joining node has no such hash and is accepted, because it has no data that could come from another group.
+            // If either node does not know its group id yet, compare the hashes of their initial
+            // members instead. A joining node has no such hash and is accepted, because it has no
+            // data that could come from another group.
             _ => match (founding.map(FoundingTag), self.founding) {
                 (Some(peer_tag), Some(own_tag)) if peer_tag != own_tag => {
                     Err(HandshakeError::OtherFounders { from, own_id })
@@ -116,7 +117,8 @@ impl LocalIdentity {
 }
 
 /// Checks a peer's handshake, and rejects a known member that has lost its log.
-/// If the peer reports that this node is not a member of the group, forwards that report to `inbox`.
+/// If the peer reports that this node is not a member of the group, forwards that report to
+/// `inbox`.
 pub(super) fn receive_hello(inbox: &Inbox, hello: &Hello) -> Result<(), HandshakeError> {
     LocalIdentity::from_inbox(inbox).check(hello)?;
     let from = hello.from;
@@ -128,16 +130,17 @@ pub(super) fn receive_hello(inbox: &Inbox, hello: &Hello) -> Result<(), Handshak
     if !hello.group.is_empty() {
         inbox.record_member(from, &hello.life);
     } else if inbox.is_known_member(from) && !inbox.is_known_incarnation(from, &hello.life) {
-        // The sender is a known member but sends no group id, so it has lost its log. The `is_known_incarnation` check
-        // above excludes a process that has already sent the group id on another stream. Such a process has not lost
-        // its log: it sent this `Hello` before it learned the id, and the `Hello` arrived late.
+        // The sender is a known member but sends no group id, so it has lost its log. The
+        // `is_known_incarnation` check above excludes a process that has already sent the group id
+        // on another stream. Such a process has not lost its log: it sent this `Hello` before it
+        // learned the id, and the `Hello` arrived late.
         return Err(HandshakeError::LostLog { from });
     }
     Ok(())
 }
 
-/// Converts an optional handshake field to an array of `N` bytes. Returns `None` if the field is empty, and the field's
-/// length as the error if the length is wrong.
+/// Converts an optional handshake field to an array of `N` bytes. Returns `None` if the field is
+/// empty, and the field's length as the error if the length is wrong.
 fn optional_array<const N: usize>(bytes: &Bytes) -> Result<Option<[u8; N]>, usize> {
     match <[u8; N]>::try_from(&bytes[..]) {
         Ok(bytes) => Ok(Some(bytes)),
@@ -191,8 +194,9 @@ mod tests {
             assert_eq!(refusal(&hello(&[], &[1; 32]), group, None), "");
         }
         assert!(refusal(&hello(&[7; 16], &[1; 32]), None, Some(2)).contains("different lists"));
-        // Once both nodes have the same group id, the hashes of their initial members are no longer compared. A hash
-        // can include the members' addresses, so the hashes may differ after an address change.
+        // Once both nodes have the same group id, the hashes of their initial members are no longer
+        // compared. A hash can include the members' addresses, so the hashes may differ after an
+        // address change.
         assert_eq!(refusal(&hello(&[7; 16], &[1; 32]), Some(7), Some(2)), "");
     }
 }

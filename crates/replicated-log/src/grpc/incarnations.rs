@@ -1,9 +1,9 @@
 //! Detects two processes that use the same node id.
 //!
-//! This happens if a node's directory is copied and both copies are started; each would then vote and
-//! acknowledge entries as the same member. At first a copy looks like a restart, so the newest process wins. If
-//! the replaced process reconnects, it is evidently alive, and the newer process is rejected for as long as the
-//! older stays connected.
+//! This happens if a node's directory is copied and both copies are started; each would then vote
+//! and acknowledge entries as the same member. At first a copy looks like a restart, so the newest
+//! process wins. If the replaced process reconnects, it is evidently alive, and the newer process
+//! is rejected for as long as the older stays connected.
 
 use std::collections::BTreeMap;
 
@@ -14,8 +14,8 @@ use tokio::sync::watch;
 use super::hello::HandshakeError;
 use super::proto::Hello;
 
-/// Maximum number of tracked node ids; far more than a group has members. The limit bounds memory use, because a gRPC
-/// client can claim any node id in its handshake.
+/// Maximum number of tracked node ids; far more than a group has members. The limit bounds memory
+/// use, because a gRPC client can claim any node id in its handshake.
 const NODES_MAX: usize = 64;
 
 /// Tracks, for each node id, the process that is currently accepted as that node.
@@ -26,16 +26,17 @@ pub(super) struct Incarnations {
 
 #[derive(Debug)]
 struct PeerIncarnation {
-    /// The random id of the process that is currently accepted as this node. Each incoming stream watches this value to
-    /// learn when another process takes over the node id.
+    /// The random id of the process that is currently accepted as this node. Each incoming stream
+    /// watches this value to learn when another process takes over the node id.
     current: watch::Sender<Bytes>,
     previous: Bytes,
-    /// The id of another process that was connected under the same node id at the same time as the accepted process.
+    /// The id of another process that was connected under the same node id at the same time as the
+    /// accepted process.
     rival: Option<Bytes>,
 }
 
-/// Proof that the sender of an incoming stream was accepted under the node id that it claims. The permit also tells
-/// the stream when another process takes over that node id.
+/// Proof that the sender of an incoming stream was accepted under the node id that it claims. The
+/// permit also tells the stream when another process takes over that node id.
 #[derive(Debug)]
 pub(super) struct StreamPermit {
     incarnation: Bytes,
@@ -46,8 +47,8 @@ impl StreamPermit {
     /// Waits until another process takes over the node id from the process that opened this stream.
     pub async fn replaced(&mut self) {
         let is_replaced = match &mut self.current {
-            // `wait_for` fails if the node id was removed from the table of tracked nodes. No other process has taken
-            // over the node id in that case, so the stream stays open.
+            // `wait_for` fails if the node id was removed from the table of tracked nodes. No other
+            // process has taken over the node id in that case, so the stream stays open.
             Some(current) => {
                 current.wait_for(|incarnation| *incarnation != self.incarnation).await.is_ok()
             }
@@ -60,8 +61,8 @@ impl StreamPermit {
 }
 
 impl Incarnations {
-    /// Accepts a stream from the process that sent `hello`, unless that process is a duplicate of another live process
-    /// with the same node id.
+    /// Accepts a stream from the process that sent `hello`, unless that process is a duplicate of
+    /// another live process with the same node id.
     pub fn admit(&self, hello: &Hello) -> Result<StreamPermit, HandshakeError> {
         let Hello { from, life, .. } = hello;
         let incarnation = life.clone();
@@ -119,8 +120,8 @@ mod tests {
         drop(copy);
         let error = incarnations.admit(&hello(2, 2)).expect_err("a copy");
         assert!(matches!(error, HandshakeError::Duplicate { from: 2 }), "{error}");
-        // While the copy of node 2 is rejected, node 3 can still connect. The copy is accepted once the original
-        // process of node 2 has disconnected.
+        // While the copy of node 2 is rejected, node 3 can still connect. The copy is accepted once
+        // the original process of node 2 has disconnected.
         incarnations.admit(&hello(3, 2)).expect("another node should be admitted");
         drop(first);
         incarnations.admit(&hello(2, 2)).expect("the only remaining process should be admitted");
@@ -131,8 +132,8 @@ mod tests {
         let incarnations = Incarnations::default();
         let mut open = Vec::new();
         for incarnation in 1..9 {
-            // Keep the permits alive, to simulate restarts in which the streams of the node's earlier processes are
-            // still open.
+            // Keep the permits alive, to simulate restarts in which the streams of the node's
+            // earlier processes are still open.
             open.push(
                 incarnations
                     .admit(&hello(2, incarnation))

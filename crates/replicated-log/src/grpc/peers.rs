@@ -31,8 +31,8 @@ const QUEUED_BYTES_MAX: usize = 64 << 20;
 /// Maximum number of queued snapshot frames.
 const QUEUED_FRAMES_MAX: usize = 4;
 
-/// Keepalive interval and timeout. A dead machine is detected within twice this time; the election timeout
-/// detects a dead leader sooner.
+/// Keepalive interval and timeout. A dead machine is detected within twice this time; the election
+/// timeout detects a dead leader sooner.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
 /// The connections to the other nodes. Clones share them, and dropping the last clone closes them.
 #[derive(Clone)]
@@ -81,7 +81,8 @@ impl Drop for Peer {
 }
 
 impl Peers {
-    /// Creates the transport for `inbox`'s log, with tasks on `runtime`. Add nodes with [`Peers::set`].
+    /// Creates the transport for `inbox`'s log, with tasks on `runtime`. Add nodes with
+    /// [`Peers::set`].
     pub fn new(inbox: Inbox, runtime: Handle) -> Self {
         Self::with_connect(inbox, runtime, |endpoint| {
             Box::pin(async move { endpoint.connect().await })
@@ -103,7 +104,8 @@ impl Peers {
         self.set_with(node_id, move || endpoint.clone());
     }
 
-    /// Like [`Peers::set`], but builds the endpoint for each connection, so that it uses the current certificates.
+    /// Like [`Peers::set`], but builds the endpoint for each connection, so that it uses the
+    /// current certificates.
     pub fn set_with(&self, node_id: u64, endpoint: impl Fn() -> Endpoint + Send + Sync + 'static) {
         let connect = Arc::clone(&self.shared.connect);
         let connector: Connector = Arc::new(move || {
@@ -138,7 +140,8 @@ impl Peers {
         self.shared.peers.lock().remove(&node_id);
     }
 
-    /// Asks node `node_id` whether its disk has space for new work. Returns false if the node does not answer.
+    /// Asks node `node_id` whether its disk has space for new work. Returns false if the node does
+    /// not answer.
     pub async fn has_disk_space(&self, node_id: u64) -> bool {
         let connecting = self.shared.peers.lock().get(&node_id).map(|peer| (peer.connector)());
         let asking = async {
@@ -170,12 +173,12 @@ impl Transport for Peers {
         let (outcome_sender, outcome) = oneshot::channel();
         let inbox = self.shared.inbox.clone();
         let snapshot_task = self.shared.runtime.spawn(async move {
-            // Ignore the error: it only means that the `Sink` returned below was dropped and no longer needs the
-            // transfer's outcome.
+            // Ignore the error: it only means that the `Sink` returned below was dropped and no
+            // longer needs the transfer's outcome.
             let _ = outcome_sender.send(send_state(connecting, &inbox, to, receiver).await);
         });
-        // Abort the previous snapshot transfer to this peer. Within a term raft requests one transfer at a time, so a
-        // transfer that still runs belongs to an earlier term.
+        // Abort the previous snapshot transfer to this peer. Within a term raft requests one
+        // transfer at a time, so a transfer that still runs belongs to an earlier term.
         if let Some(previous_task) = peer.snapshot_task.replace(snapshot_task) {
             previous_task.abort();
         }
@@ -202,10 +205,11 @@ async fn send_state(
         }
     };
     tokio::select! {
-        // Cancel-safe: this `select!` is not in a loop, and cancelling `transfer` just aborts the transfer.
+        // Cancel-safe: this `select!` is not in a loop, and cancelling `transfer` just aborts the
+        // transfer.
         sent = transfer => sent,
-        // Abort the transfer when the log stops. The log's shutdown joins the thread that feeds this transfer, so a
-        // stalled transfer would block the shutdown.
+        // Abort the transfer when the log stops. The log's shutdown joins the thread that feeds
+        // this transfer, so a stalled transfer would block the shutdown.
         () = inbox.ended() => Err(StateError::Ended),
     }
 }
@@ -229,8 +233,8 @@ impl StateSink for Sink {
 }
 
 impl Sink {
-    /// Returns the error that ended the snapshot transfer, or [`StateError::Ended`] if the sending task reported no
-    /// error.
+    /// Returns the error that ended the snapshot transfer, or [`StateError::Ended`] if the sending
+    /// task reported no error.
     fn failure(&mut self) -> Result<(), StateError> {
         match self.outcome.try_recv() {
             Ok(Err(error)) => Err(error),

@@ -29,9 +29,9 @@ pub fn service(inbox: Inbox) -> ReplicatedLogServer<impl ReplicatedLog> {
 /// Timeout between two snapshot frames.
 const FRAME_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Capacity of the channel for the responses on one stream. Three responses are sent without waiting for space: this
-/// node's `Hello`, a second `Hello` once this node learns its group id, and a final error. A `Hello` that tells the
-/// calling node that it is not a member waits for space.
+/// Capacity of the channel for the responses on one stream. Three responses are sent without
+/// waiting for space: this node's `Hello`, a second `Hello` once this node learns its group id, and
+/// a final error. A `Hello` that tells the calling node that it is not a member waits for space.
 const RESPONSE_CAPACITY: usize = 4;
 
 /// Error text for a process whose log has stopped.
@@ -43,8 +43,8 @@ struct Service {
 }
 
 impl Service {
-    /// Performs the handshake on an incoming stream. Returns the `Hello` message that the calling node sent, and the
-    /// `Hello` with which this node replies.
+    /// Performs the handshake on an incoming stream. Returns the `Hello` message that the calling
+    /// node sent, and the `Hello` with which this node replies.
     async fn handshake<M>(
         &self,
         incoming: &mut Streaming<M>,
@@ -82,8 +82,8 @@ fn refuse_connection(from: u64, error: HandshakeError) -> Status {
     Status::failed_precondition(reason)
 }
 
-/// Passes the caller's messages to the log until the stream ends, the log stops, or another process takes over
-/// the node id. A returned error is sent to the caller.
+/// Passes the caller's messages to the log until the stream ends, the log stops, or another process
+/// takes over the node id. A returned error is sent to the caller.
 async fn forward_messages(
     inbox: &Inbox,
     mut peer_hello: Hello,
@@ -104,8 +104,8 @@ async fn forward_messages(
         let next = tokio::select! {
             // Cancel-safe: if `incoming.next()` is cancelled, the message stays in the stream.
             next = incoming.next() => next,
-            // This node has just learned its group id, so check the calling node's handshake again against that id.
-            // Cancel-safe: the same pinned future is polled in each iteration.
+            // This node has just learned its group id, so check the calling node's handshake again
+            // against that id. Cancel-safe: the same pinned future is polled in each iteration.
             () = &mut group_known, if !has_sent_group => {
                 has_sent_group = true;
                 check(inbox, &peer_hello)?;
@@ -114,9 +114,9 @@ async fn forward_messages(
             }
             // Cancel-safe: a cancelled `changed` does not mark the membership as seen.
             Ok(()) = membership.changed() => continue,
-            // Tell the calling node that it is not a member. Use the stream that the calling node opened, because this
-            // node may no longer have its own connection to a removed node. Cancel-safe: `reported_absent_at` changes
-            // only when the report is sent.
+            // Tell the calling node that it is not a member. Use the stream that the calling node
+            // opened, because this node may no longer have its own connection to a removed node.
+            // Cancel-safe: `reported_absent_at` changes only when the report is sent.
             Ok(slot) = responses.reserve(), if absent_at > reported_absent_at => {
                 reported_absent_at = absent_at;
                 slot.send(Ok(hello(inbox, peer_hello.from)));
@@ -124,8 +124,9 @@ async fn forward_messages(
             }
             // The log has stopped. Cancel-safe: the same pinned future is polled in each iteration.
             () = &mut ended => return Ok(()),
-            // Another process has connected with the same node id as this stream's sender, so close this stream. If the
-            // sender is still alive, it reconnects, which reveals that two processes share the id. Cancel-safe.
+            // Another process has connected with the same node id as this stream's sender, so close
+            // this stream. If the sender is still alive, it reconnects, which reveals that two
+            // processes share the id. Cancel-safe.
             () = permit.replaced() => return Ok(()),
         };
         match next {
@@ -134,7 +135,8 @@ async fn forward_messages(
                     return Ok(());
                 }
             }
-            // The calling node repeats its handshake, because it has learned its group id since the first handshake.
+            // The calling node repeats its handshake, because it has learned its group id since the
+            // first handshake.
             Some(Ok(Message { part: Some(message::Part::Hello(hello)) })) => {
                 if hello.from != peer_hello.from {
                     return Err(Status::invalid_argument(
@@ -171,8 +173,8 @@ impl ReplicatedLog for Service {
         let (responses, receiver) = mpsc::channel(RESPONSE_CAPACITY);
         let inbox = self.inbox.clone();
         tokio::spawn(async move {
-            // When this task ends, it drops `responses`. That closes the response stream, which tells the calling node
-            // that this node has stopped reading its messages.
+            // When this task ends, it drops `responses`. That closes the response stream, which
+            // tells the calling node that this node has stopped reading its messages.
             let listening =
                 forward_messages(&inbox, peer_hello, own_hello, permit, incoming, &responses);
             if let Err(status) = listening.await {
@@ -194,7 +196,8 @@ impl ReplicatedLog for Service {
         handshake.await?;
         let mut snapshot = None;
         loop {
-            // Use a timeout, so that a hung sender cannot block snapshot transfers from other nodes.
+            // Use a timeout, so that a hung sender cannot block snapshot transfers from other
+            // nodes.
             let next =
                 tokio::time::timeout(FRAME_TIMEOUT, incoming.message()).await.map_err(|_| {
                     Status::deadline_exceeded(
@@ -257,8 +260,8 @@ mod tests {
 
     const STATE: &str = "state";
 
-    /// A test fixture: one running node, its gRPC service on loopback, and a client of that service. The node is an
-    /// initial member of a new group, and cannot reach the other members.
+    /// A test fixture: one running node, its gRPC service on loopback, and a client of that
+    /// service. The node is an initial member of a new group, and cannot reach the other members.
     struct Fixture {
         _dir: TempDir,
         log: Log,
@@ -335,8 +338,8 @@ mod tests {
         let status = other_group_responses.message().await.expect_err("refused");
         assert_eq!(status.code(), Code::FailedPrecondition);
         assert!(status.message().contains("another cluster's data"), "{status}");
-        // Let the calling node send a second handshake, with a group id that differs from this node's group id. This
-        // node must then reject the stream.
+        // Let the calling node send a second handshake, with a group id that differs from this
+        // node's group id. This node must then reject the stream.
         let second_handshake =
             Message { part: Some(message::Part::Hello(hello_with_group(&[9; 16]))) };
         same_group.send(second_handshake).await.expect("open");
@@ -344,8 +347,9 @@ mod tests {
         assert!(status.message().contains("another cluster's data"), "{status}");
     }
 
-    /// A peer that once sent the group id, and later connects without it, has lost its log and must be rejected. The
-    /// receiving node records known members in its store, so that this check also works after it restarts.
+    /// A peer that once sent the group id, and later connects without it, has lost its log and must
+    /// be rejected. The receiving node records known members in its store, so that this check also
+    /// works after it restarts.
     #[tokio::test]
     async fn a_node_that_has_lost_its_log_is_refused() {
         let mut fixture = Fixture::new().await;
@@ -355,15 +359,15 @@ mod tests {
             .await
             .expect("a peer without a group id should be admitted");
         fixture.open_stream(hello_with_group(&[7; 16])).await.expect("a member");
-        // Wait until the store has the record of node 2: the store may delay an unsynced write while the disk is
-        // busy.
+        // Wait until the store has the record of node 2: the store may delay an unsynced write
+        // while the disk is busy.
         while !fixture.log.inbox().is_known_member(2) {
             tokio::task::yield_now().await;
         }
         let status = fixture.open_stream(hello_with_group(&[])).await.expect_err("refused");
         assert!(status.message().contains("has lost its log"), "{status}");
-        // A member's process may send one `Hello` before it learns its group id and another `Hello` afterwards. The
-        // first message can arrive last, and must still be accepted.
+        // A member's process may send one `Hello` before it learns its group id and another `Hello`
+        // afterwards. The first message can arrive last, and must still be accepted.
         let incarnation = Bytes::from_static(&[1; 16]);
         let with_incarnation = |group: &[u8], incarnation: &Bytes| Hello {
             life: incarnation.clone(),

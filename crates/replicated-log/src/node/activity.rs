@@ -1,7 +1,7 @@
 //! Tells the leader which followers respond.
 //!
-//! Raft's flag `recent_active` is not enough. Each check of the quorum clears it, so even a healthy follower would look
-//! silent until its next response.
+//! Raft's flag `recent_active` is not enough. Each check of the quorum clears it, so even a healthy
+//! follower would look silent until its next response.
 
 use super::Node;
 

@@ -30,8 +30,8 @@ impl Node {
                 let reason = DropReason::Overwritten;
                 emit(Effect::Event(LogEvent::Dropped { token, reason }));
             });
-            // Once a leader has committed an entry of its own term, all earlier entries are committed too, so the
-            // application can be told that this node leads.
+            // Once a leader has committed an entry of its own term, all earlier entries are
+            // committed too, so the application can be told that this node leads.
             if self.is_leader() && entry.term == self.raw.raft.term && self.leading.is_none() {
                 self.leading = Some(entry.term);
                 self.reported_leader = None;
@@ -52,8 +52,9 @@ impl Node {
             {
                 self.raw.mut_store().set_group(group).map_err(LogError::Write)?;
             }
-            // A token that is still unused here belongs to a membership change that this node proposed. Raft replaced
-            // that change with an empty entry because another change was pending, so report the change as dropped.
+            // A token that is still unused here belongs to a membership change that this node
+            // proposed. Raft replaced that change with an empty entry because another change was
+            // pending, so report the change as dropped.
             if let Some(token) = token {
                 let reason = DropReason::ChangeUnderWay;
                 emit(Effect::Event(LogEvent::Dropped { token, reason }));
@@ -62,8 +63,8 @@ impl Node {
         Ok(())
     }
 
-    /// Proposes a log entry that contains the group's id, if this node is the leader and the group has no id yet. This
-    /// happens only in a new group with several nodes.
+    /// Proposes a log entry that contains the group's id, if this node is the leader and the group
+    /// has no id yet. This happens only in a new group with several nodes.
     pub(super) fn propose_group_id(&mut self) {
         if self.group().is_some()
             || self.leading.is_none()
@@ -72,8 +73,9 @@ impl Node {
             return;
         }
         let group = self.config.group_if_founded;
-        // Raft rejects proposals during a leadership transfer. Record the proposal in `group_proposed_term` only
-        // if raft accepts it, so that a later call tries again after a rejection.
+        // Raft rejects proposals during a leadership transfer. Record the proposal in
+        // `group_proposed_term` only if raft accepts it, so that a later call tries again after a
+        // rejection.
         if self.raw.propose(group.0.to_vec(), Vec::new()).is_ok() {
             self.group_proposed_term = self.leading;
         }

@@ -1,7 +1,8 @@
 //! Membership changes, made one at a time.
 //!
-//! A change is a log entry that takes effect on each node when that node processes it as committed. The node syncs the
-//! new membership and the commit index before it sends any message under that membership.
+//! A change is a log entry that takes effect on each node when that node processes it as committed.
+//! The node syncs the new membership and the commit index before it sends any message under that
+//! membership.
 
 use prost_raft::Message as _;
 use raft::ProgressState;
@@ -15,12 +16,13 @@ use crate::event::{DropReason, LogEvent};
 use crate::fault::step;
 use crate::membership::{MembershipChange, is_member, sorted};
 
-/// A learner counts as caught up if it is at most this many entries behind the leader. A busy log appends this many
-/// entries in less than a second.
+/// A learner counts as caught up if it is at most this many entries behind the leader. A busy log
+/// appends this many entries in less than a second.
 const CAUGHT_UP_ENTRIES: u64 = 1000;
 
 impl Node {
-    /// Proposes a change, or emits the reason for rejecting it. [`LogEvent::Members`] reports success.
+    /// Proposes a change, or emits the reason for rejecting it. [`LogEvent::Members`] reports
+    /// success.
     pub fn propose_change(&mut self, token: u64, change: MembershipChange, emit: Emit<'_>) {
         if let Some(reason) = self.change_refusal(change) {
             return emit(Effect::Event(LogEvent::Dropped { token, reason }));
@@ -37,9 +39,9 @@ impl Node {
         if let Some(reason) = self.proposal_refusal() {
             return Some(reason);
         }
-        // Reject the change while another change is pending, because raft would silently replace it with an empty
-        // entry. On a new leader, `has_pending_conf` is also true until the entries of earlier terms are applied,
-        // because those entries might contain a change.
+        // Reject the change while another change is pending, because raft would silently replace it
+        // with an empty entry. On a new leader, `has_pending_conf` is also true until the entries
+        // of earlier terms are applied, because those entries might contain a change.
         if self.raw.raft.has_pending_conf() {
             return Some(DropReason::ChangeUnderWay);
         }
@@ -73,7 +75,8 @@ impl Node {
             MembershipChange::Remove(node_id) if members.voters == [node_id] => {
                 Some(DropReason::LastVoter)
             }
-            // Raft 0.7 panics if the leader is not a member of its group, so the leader cannot be removed.
+            // Raft 0.7 panics if the leader is not a member of its group, so the leader cannot be
+            // removed.
             MembershipChange::Remove(node_id) if node_id == self.config().node_id => {
                 Some(DropReason::IsLeader)
             }
@@ -81,8 +84,9 @@ impl Node {
         }
     }
 
-    /// Lets a learner that has answered a heartbeat count as caught up, if it has all entries. Raft 0.7 probes a node
-    /// after a snapshot or a lost connection, and only a new entry ends the probe. An idle log would never promote it.
+    /// Lets a learner that has answered a heartbeat count as caught up, if it has all entries. Raft
+    /// 0.7 probes a node after a snapshot or a lost connection, and only a new entry ends the
+    /// probe. An idle log would never promote it.
     pub(super) fn end_probe_of_complete_learner(&mut self, node_id: u64) {
         let last = self.raw.raft.raft_log.last_index();
         if self.is_leader()
@@ -95,15 +99,17 @@ impl Node {
         }
     }
 
-    /// Applies a committed membership change. Must not be called in the middle of processing a raft `Ready`.
+    /// Applies a committed membership change. Must not be called in the middle of processing a raft
+    /// `Ready`.
     pub(super) fn change_members(
         &mut self,
         entry: &Entry,
         token: Option<u64>,
         emit: Emit<'_>,
     ) -> Result<(), LogError> {
-        // Skip a change that is already part of the stored membership. This happens when the log is replayed after a
-        // restart, or after a snapshot whose member list was newer than its last entry.
+        // Skip a change that is already part of the stored membership. This happens when the log is
+        // replayed after a restart, or after a snapshot whose member list was newer than its last
+        // entry.
         if entry.index <= self.raw.store().conf_index() {
             return Ok(());
         }
@@ -121,8 +127,8 @@ impl Node {
         step("members.changing");
         self.raw.mut_store().set_members(members, entry.index).map_err(LogError::Write)?;
         step("members.changed");
-        // Step down if this change has removed the leader itself. A leader never proposes its own removal, but it can
-        // commit a removal that a previous leader proposed.
+        // Step down if this change has removed the leader itself. A leader never proposes its own
+        // removal, but it can commit a removal that a previous leader proposed.
         let is_removed = !is_member(self.raw.store().members(), self.config().node_id);
         if is_removed && self.is_leader() {
             let term = self.raw.raft.term;

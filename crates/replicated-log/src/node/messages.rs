@@ -11,8 +11,8 @@ use crate::records;
 use crate::storage::LogStorage;
 
 impl Node {
-    /// Processes a message from another node. `sender` is that node's id according to the transport, if known.
-    /// An error rejects only this message.
+    /// Processes a message from another node. `sender` is that node's id according to the
+    /// transport, if known. An error rejects only this message.
     pub fn step(
         &mut self,
         sender: Option<u64>,
@@ -30,8 +30,9 @@ impl Node {
             return Err(MessageError::Misattributed { from, sender });
         }
         let unexpected = |reason| MessageError::Unexpected { kind: message.msg_type, from, reason };
-        // Reject term 0, because raft would treat the message as a local request from this node and skip its term
-        // checks. Local requests (proposals, reads and leadership transfers) must never come from the network.
+        // Reject term 0, because raft would treat the message as a local request from this node and
+        // skip its term checks. Local requests (proposals, reads and leadership transfers) must
+        // never come from the network.
         if message.term == 0 {
             return Err(unexpected("its term is 0, but terms start at 1"));
         }
@@ -39,9 +40,9 @@ impl Node {
             return Err(unexpected("its sender id is 0 or the id of this node"));
         }
         match MessageType::from_i32(message.msg_type) {
-            // A joining node does not know the group's members yet, so it asks for a snapshot instead of accepting
-            // entries. If the append comes from a deposed leader (an earlier term), pass it to raft instead, which
-            // replies with the current term.
+            // A joining node does not know the group's members yet, so it asks for a snapshot
+            // instead of accepting entries. If the append comes from a deposed leader (an earlier
+            // term), pass it to raft instead, which replies with the current term.
             Some(MessageType::MsgAppend)
                 if self.raw.store().members().voters.is_empty()
                     && message.term >= self.raw.raft.term =>
@@ -79,7 +80,8 @@ impl Node {
         }
         match result {
             Err(raft::Error::StepPeerNotFound) => Err(MessageError::NotMember { from }),
-            // Ignore all other errors from raft: they need no action, so the message counts as handled.
+            // Ignore all other errors from raft: they need no action, so the message counts as
+            // handled.
             _ => Ok(()),
         }
     }
@@ -87,8 +89,9 @@ impl Node {
     pub(super) fn after_step(&mut self, from: u64) {
         self.note_activity(from);
         self.election.note_term(self.raw.raft.term);
-        // Work around a bug in raft 0.7 (raft-rs#555): a delayed rejection of an append can move `next_idx`, the next
-        // entry to send, back to entries that the follower has already acknowledged (`matched`).
+        // Work around a bug in raft 0.7 (raft-rs#555): a delayed rejection of an append can move
+        // `next_idx`, the next entry to send, back to entries that the follower has already
+        // acknowledged (`matched`).
         if let Some(progress) = self.raw.raft.mut_prs().get_mut(from) {
             progress.next_idx = progress.next_idx.max(progress.matched + 1);
             let matched = progress.matched;
@@ -96,8 +99,8 @@ impl Node {
         }
     }
 
-    /// Rejects the leader's `append` and asks for a snapshot instead. A joining node cannot start from log entries
-    /// alone, because the group's initial members are recorded only in a snapshot.
+    /// Rejects the leader's `append` and asks for a snapshot instead. A joining node cannot start
+    /// from log entries alone, because the group's initial members are recorded only in a snapshot.
     fn request_snapshot(&mut self, append: &Message, emit: Emit<'_>) {
         let mut response = Message {
             to: append.from,
@@ -112,20 +115,20 @@ impl Node {
         emit(Effect::Send { to: append.from, message: response.encode_to_vec() });
     }
 
-    /// Tells raft that a message to node `to` was lost, so that raft resends the entries which that node has not
-    /// acknowledged.
+    /// Tells raft that a message to node `to` was lost, so that raft resends the entries which that
+    /// node has not acknowledged.
     pub fn unreachable(&mut self, to: u64) {
         self.raw.report_unreachable(to);
     }
 }
 
-/// Maximum amount by which a message's term may exceed this node's term. A node adopts any higher term permanently, so
-/// without this limit one bad message could push the term close to `u64::MAX`, where raft's next increment would
-/// overflow.
+/// Maximum amount by which a message's term may exceed this node's term. A node adopts any higher
+/// term permanently, so without this limit one bad message could push the term close to `u64::MAX`,
+/// where raft's next increment would overflow.
 const TERMS_AHEAD_MAX: u64 = 1 << 32;
 
-/// Rejects a message that would make raft 0.7 panic or would corrupt its state. A real member sends such a message
-/// only if that member or this node has lost its log.
+/// Rejects a message that would make raft 0.7 panic or would corrupt its state. A real member sends
+/// such a message only if that member or this node has lost its log.
 fn validate(message: &Message, raft: &raft::Raft<LogStorage>) -> Result<(), MessageError> {
     let invalid = |reason| Err(MessageError::Invalid { from: message.from, reason });
     let last = raft.raft_log.last_index();
@@ -163,8 +166,9 @@ fn validate(message: &Message, raft: &raft::Raft<LogStorage>) -> Result<(), Mess
         {
             invalid("the message acknowledges entries beyond the end of this node's log")
         }
-        // `MsgTimeoutNow` makes raft start an election immediately. Reject the message while entries are unsynced,
-        // because raft requires that the winner of an election has persisted its whole log.
+        // `MsgTimeoutNow` makes raft start an election immediately. Reject the message while
+        // entries are unsynced, because raft requires that the winner of an election has persisted
+        // its whole log.
         Some(MessageType::MsgTimeoutNow) if raft.raft_log.persisted < last => {
             invalid("the message transfers the leadership before this node has persisted its log")
         }

@@ -7,12 +7,14 @@ use crate::effect::{Effect, Emit};
 use crate::event::{DropReason, LogEvent};
 use crate::queue::Proposal;
 
-/// Maximum total size and number of uncommitted proposals on a leader; further proposals are dropped. Proposals cannot
-/// pile up for long, because a leader without a majority steps down within two election timeouts.
+/// Maximum total size and number of uncommitted proposals on a leader; further proposals are
+/// dropped. Proposals cannot pile up for long, because a leader without a majority steps down
+/// within two election timeouts.
 pub(super) const UNCOMMITTED_BYTES: u64 = 128 << 20;
 const UNCOMMITTED_PROPOSALS: usize = 1 << 18;
 
-/// Number of consecutive election timeouts after which a former leader stops waiting for the outcome of its proposals.
+/// Number of consecutive election timeouts after which a former leader stops waiting for the
+/// outcome of its proposals.
 const ABANDON_AFTER_TIMEOUTS: u32 = 32;
 
 impl Node {
@@ -22,8 +24,8 @@ impl Node {
         self.propose_all(vec![proposal], emit);
     }
 
-    /// Appends proposals, or emits `Dropped` for them. [`Node::drive`] persists and delivers them. They are
-    /// replicated in as few messages as their size allows.
+    /// Appends proposals, or emits `Dropped` for them. [`Node::drive`] persists and delivers them.
+    /// They are replicated in as few messages as their size allows.
     pub fn propose_all(&mut self, proposals: Vec<Proposal>, emit: Emit<'_>) {
         if proposals.is_empty() {
             return;
@@ -35,8 +37,8 @@ impl Node {
             tokens.push(token);
             message.entries.push(Entry { data: payload, ..Entry::default() });
         }
-        // Check that this node is the leader before passing the proposals to raft. On a follower, raft would forward
-        // them to the leader, and this node could not track their outcome.
+        // Check that this node is the leader before passing the proposals to raft. On a follower,
+        // raft would forward them to the leader, and this node could not track their outcome.
         let refusal = self.proposal_refusal().or_else(|| {
             let fits = self.pending.len() + tokens.len() <= UNCOMMITTED_PROPOSALS;
             (!fits || self.raw.raft.step(message).is_err()).then_some(DropReason::Full)
@@ -54,10 +56,11 @@ impl Node {
         }
     }
 
-    /// Reports the pending proposals as uncertain if this node may never learn their outcome. That is the case if the
-    /// node was removed from the group, or if it has had no leader for [`ABANDON_AFTER_TIMEOUTS`] election timeouts.
-    /// The second condition covers a node that was removed during a network partition, because such a node cannot learn
-    /// of its removal until the partition ends.
+    /// Reports the pending proposals as uncertain if this node may never learn their outcome. That
+    /// is the case if the node was removed from the group, or if it has had no leader for
+    /// [`ABANDON_AFTER_TIMEOUTS`] election timeouts. The second condition covers a node that was
+    /// removed during a network partition, because such a node cannot learn of its removal until
+    /// the partition ends.
     pub(super) fn abandon_proposals(&mut self, emit: Emit<'_>) {
         if self.leader().is_some() {
             self.election.note_leader();
@@ -82,8 +85,8 @@ impl Node {
         }
     }
 
-    /// Transfers leadership to the voter `node_id`. [`LogEvent::NotLeader`] reports success. The transfer is
-    /// aborted after an election timeout; proposals are dropped in the meantime.
+    /// Transfers leadership to the voter `node_id`. [`LogEvent::NotLeader`] reports success. The
+    /// transfer is aborted after an election timeout; proposals are dropped in the meantime.
     pub fn transfer_leader(&mut self, node_id: u64) -> Result<(), DropReason> {
         if let Some(reason) = self.proposal_refusal() {
             return Err(reason);

@@ -1,5 +1,6 @@
-//! Linearizable reads with raft's read index. The leader records its commit index, confirms its leadership with
-//! a majority, and responds once that index is delivered. No leases are used, so reads do not depend on clocks.
+//! Linearizable reads with raft's read index. The leader records its commit index, confirms its
+//! leadership with a majority, and responds once that index is delivered. No leases are used, so
+//! reads do not depend on clocks.
 
 use std::collections::VecDeque;
 
@@ -12,17 +13,18 @@ pub(crate) const MAX_READS: usize = 65_536;
 
 #[derive(Debug, Default)]
 pub(crate) struct Reads {
-    /// Reads that were not passed to raft yet, each identified by its caller's token. They will share the next read
-    /// index request.
+    /// Reads that were not passed to raft yet, each identified by its caller's token. They will
+    /// share the next read index request.
     waiting: Vec<u64>,
-    /// Read index requests that a majority has not confirmed yet. Each item has the request's sequence number and the
-    /// tokens of the reads that share the request.
+    /// Read index requests that a majority has not confirmed yet. Each item has the request's
+    /// sequence number and the tokens of the reads that share the request.
     requested: VecDeque<(u64, Vec<u64>)>,
-    /// Reads for which a majority has confirmed the leadership: the read index and the callers' tokens. The reads wait
-    /// until the entries up to that index have been delivered to the application.
+    /// Reads for which a majority has confirmed the leadership: the read index and the callers'
+    /// tokens. The reads wait until the entries up to that index have been delivered to the
+    /// application.
     confirmed: VecDeque<(u64, Vec<u64>)>,
-    /// Sequence number of the last read index request. The number only has to be unique within a term, because a node
-    /// never leads twice in one term.
+    /// Sequence number of the last read index request. The number only has to be unique within a
+    /// term, because a node never leads twice in one term.
     last_sequence: u64,
     count: usize,
 }
@@ -38,11 +40,12 @@ impl Reads {
         true
     }
 
-    /// Groups the waiting reads into a new read index request. Returns the request's sequence number as bytes, to be
-    /// passed to raft as the request's context, or `None` if no reads are waiting.
+    /// Groups the waiting reads into a new read index request. Returns the request's sequence
+    /// number as bytes, to be passed to raft as the request's context, or `None` if no reads are
+    /// waiting.
     ///
-    /// A read is never added to a request that has already started, because that request's index could miss entries
-    /// that were committed before the read arrived.
+    /// A read is never added to a request that has already started, because that request's index
+    /// could miss entries that were committed before the read arrived.
     pub fn begin_request(&mut self) -> Option<Vec<u8>> {
         if self.waiting.is_empty() {
             return None;
@@ -52,8 +55,8 @@ impl Reads {
         Some(self.last_sequence.to_be_bytes().to_vec())
     }
 
-    /// Records that a majority has confirmed a read index request. `context` is the request's sequence number, which
-    /// raft passes back, and `index` is the resulting read index.
+    /// Records that a majority has confirmed a read index request. `context` is the request's
+    /// sequence number, which raft passes back, and `index` is the resulting read index.
     pub fn confirm(&mut self, context: &[u8], index: u64) {
         let matches_context = |sequence: &u64| context == sequence.to_be_bytes();
         let found = self.requested.iter().position(|(sequence, _)| matches_context(sequence));
@@ -62,8 +65,9 @@ impl Reads {
         }
     }
 
-    /// Removes the oldest group of confirmed reads, if the log has delivered all entries up to their read index.
-    /// `delivered` is the index of the last delivered entry. Returns the read index and the callers' tokens.
+    /// Removes the oldest group of confirmed reads, if the log has delivered all entries up to
+    /// their read index. `delivered` is the index of the last delivered entry. Returns the read
+    /// index and the callers' tokens.
     pub fn pop_ready(&mut self, delivered: u64) -> Option<(u64, Vec<u64>)> {
         if self.confirmed.front()?.0 > delivered {
             return None;
@@ -73,8 +77,9 @@ impl Reads {
         Some((index, tokens))
     }
 
-    /// Removes the reads for which no majority has confirmed this node's leadership, and returns their tokens. Call
-    /// this after the leadership is lost. Reads that were already confirmed can still be answered.
+    /// Removes the reads for which no majority has confirmed this node's leadership, and returns
+    /// their tokens. Call this after the leadership is lost. Reads that were already confirmed can
+    /// still be answered.
     pub fn abandon(&mut self) -> Vec<u64> {
         let requested = self.requested.drain(..).flat_map(|(_, tokens)| tokens);
         let tokens: Vec<u64> = requested.chain(self.waiting.drain(..)).collect();
@@ -98,8 +103,8 @@ impl Node {
         emit(Effect::Event(LogEvent::Dropped { token, reason }));
     }
 
-    /// If this node has lost the leadership since the pending reads were requested, reports the reads that no majority
-    /// has confirmed as dropped.
+    /// If this node has lost the leadership since the pending reads were requested, reports the
+    /// reads that no majority has confirmed as dropped.
     pub(super) fn abandon_reads(&mut self, emit: Emit<'_>) {
         if self.is_leader() && self.raw.raft.term == self.reads_term {
             return;
@@ -110,8 +115,8 @@ impl Node {
     }
 
     pub(super) fn request_reads(&mut self) {
-        // Hold the reads back until this leader has committed an entry of its own term (`leading` is set), because raft
-        // silently drops read index requests before that.
+        // Hold the reads back until this leader has committed an entry of its own term (`leading`
+        // is set), because raft silently drops read index requests before that.
         if self.leading == Some(self.raw.raft.term)
             && self.reads_term == self.raw.raft.term
             && self.is_leader()

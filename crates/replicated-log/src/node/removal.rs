@@ -1,11 +1,13 @@
 //! Detects that this node was removed from the group.
 //!
-//! Raft stops replicating to a node as soon as the leader applies the node's removal, so the node may never see the
-//! removal committed. Another node therefore reports the log index of its member list if the list lacks this node.
+//! Raft stops replicating to a node as soon as the leader applies the node's removal, so the node
+//! may never see the removal committed. Another node therefore reports the log index of its member
+//! list if the list lacks this node.
 //!
-//! Node ids are not reused, so a node is a member for one range of log indexes. The index of this node's own member
-//! list lies in that range. A lower reported index therefore means that the sender's list is stale, and a higher index
-//! means that this node was removed. Reports are not stored, because every handshake repeats them.
+//! Node ids are not reused, so a node is a member for one range of log indexes. The index of this
+//! node's own member list lies in that range. A lower reported index therefore means that the
+//! sender's list is stale, and a higher index means that this node was removed. Reports are not
+//! stored, because every handshake repeats them.
 
 use raft::StateRole;
 
@@ -18,8 +20,8 @@ impl Node {
         Membership { index: storage.conf_index(), members: storage.members().clone() }
     }
 
-    /// Records that the group's committed membership at log index `index` does not include this node. If that proves
-    /// this node's removal, the next [`Node::drive`] emits `Removed`.
+    /// Records that the group's committed membership at log index `index` does not include this
+    /// node. If that proves this node's removal, the next [`Node::drive`] emits `Removed`.
     pub(crate) fn note_absence(&mut self, index: u64) {
         self.absent_at = self.absent_at.max(index);
         if self.is_removed() && self.raw.raft.state != StateRole::Follower {
@@ -28,8 +30,8 @@ impl Node {
         }
     }
 
-    /// Returns whether this node knows that it was removed. A joining node cannot know that, because it has no
-    /// membership to compare with.
+    /// Returns whether this node knows that it was removed. A joining node cannot know that,
+    /// because it has no membership to compare with.
     pub(super) fn is_removed(&self) -> bool {
         let storage = self.raw.store();
         let members = storage.members();

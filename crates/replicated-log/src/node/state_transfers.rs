@@ -15,7 +15,8 @@ use crate::spool::Spool;
 impl Node {
     /// Installs a fully received snapshot, if raft still needs it.
     pub fn restore(&mut self, spool: Spool, emit: Emit<'_>) -> Result<(), LogError> {
-        // Process all pending work first, because the raft `Ready` that carries the snapshot must not contain entries.
+        // Process all pending work first, because the raft `Ready` that carries the snapshot must
+        // not contain entries.
         self.drive(emit)?;
         let header = spool.header().clone();
         let Recipient { to, from, term } = header.recipient;
@@ -37,7 +38,8 @@ impl Node {
             self.after_step(from);
         }
         let outcome = self.drive(emit);
-        // Drop the received snapshot in case raft did not install it. This frees the snapshot's temporary file.
+        // Drop the received snapshot in case raft did not install it. This frees the snapshot's
+        // temporary file.
         self.received_snapshot = None;
         outcome
     }
@@ -52,8 +54,8 @@ impl Node {
         self.raw.report_snapshot(to, status);
     }
 
-    /// Installs the received snapshot: replaces the application's state with the snapshot, and discards all log
-    /// entries.
+    /// Installs the received snapshot: replaces the application's state with the snapshot, and
+    /// discards all log entries.
     pub(super) fn install(&mut self, ready: &Ready, emit: Emit<'_>) -> Result<(), LogError> {
         assert!(
             ready.entries().is_empty(),
@@ -72,8 +74,8 @@ impl Node {
         emit(Effect::Event(LogEvent::Restoring { hold }));
         wait_for_release().map_err(|()| LogError::StateHeld)?;
         let store = self.raw.store().store().clone();
-        // Flush the writes that the application has left in the store's buffer. Installing the snapshot deletes the old
-        // state by key range, and that deletion must include these writes.
+        // Flush the writes that the application has left in the store's buffer. Installing the
+        // snapshot deletes the old state by key range, and that deletion must include these writes.
         store.write_and_sync(mezzo_store::Batch::new()).map_err(LogError::Write)?;
         step("state.released");
         step("state.synced");
@@ -99,7 +101,8 @@ impl Node {
         Ok(())
     }
 
-    /// Forgets transfers to removed nodes, and transfers from a term that this node no longer leads.
+    /// Forgets transfers to removed nodes, and transfers from a term that this node no longer
+    /// leads.
     pub(super) fn forget_transfers(&mut self) {
         let (is_leader, term) = (self.is_leader(), self.raw.raft.term);
         let members = self.raw.store().members().clone();

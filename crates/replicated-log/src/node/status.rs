@@ -35,7 +35,8 @@ impl Node {
         }
     }
 
-    /// Returns the term in which raft considers this node the leader, even if the `Leader` event has not been sent yet.
+    /// Returns the term in which raft considers this node the leader, even if the `Leader` event
+    /// has not been sent yet.
     #[cfg(feature = "simulation")]
     pub fn leader_term(&self) -> Option<u64> {
         self.is_leader().then_some(self.raw.raft.term)

@@ -107,7 +107,8 @@ fn delivered_entries_survive_kill_9() {
             delivered.len()
         );
     }
-    // A thread that closes RocksDB while the process exits would abort it, so wait until the log has stopped.
+    // A thread that closes RocksDB while the process exits would abort it, so wait until the log
+    // has stopped.
     drop(log);
     while events.blocking_recv().is_some() {}
 }

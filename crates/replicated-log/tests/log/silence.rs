@@ -1,5 +1,5 @@
-//! The election timeout replaces a leader that falls silent without a broken connection. Uses an in-memory
-//! transport.
+//! The election timeout replaces a leader that falls silent without a broken connection. Uses an
+//! in-memory transport.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -100,7 +100,8 @@ fn silent_leader_is_replaced_and_steps_down() {
             _ => {}
         }
     }
-    // A thread that closes RocksDB while the process exits would abort it, so wait until the logs have stopped.
+    // A thread that closes RocksDB while the process exits would abort it, so wait until the logs
+    // have stopped.
     for (log, mut events) in logs.into_values() {
         drop(log);
         while events.blocking_recv().is_some() {}

@@ -75,8 +75,9 @@ fn retry_delay_doubles_up_to_ten_minutes_and_resets_per_update() {
     assert_eq!(streams.poll_timeout(), Some(now.plus(Duration::from_secs(10))));
 }
 
-/// Regression test: if a framework acknowledged no updates, the retry delay grew to ten minutes. The end of a task was
-/// reported only with the next retry, which delayed draining the agent by that long.
+/// Regression test: if a framework acknowledged no updates, the retry delay grew to ten minutes.
+/// The end of a task was reported only with the next retry, which delayed draining the agent by
+/// that long.
 #[test]
 fn terminal_update_brings_the_next_retry_forward() {
     let mut streams = connected();

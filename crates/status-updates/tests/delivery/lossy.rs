@@ -1,5 +1,6 @@
-//! Simulates a lossy network, disconnects, and a sender that restarts from its checkpoint. After the seeded
-//! faults the network heals; all updates must then have arrived in order and been removed.
+//! Simulates a lossy network, disconnects, and a sender that restarts from its checkpoint. After
+//! the seeded faults the network heals; all updates must then have arrived in order and been
+//! removed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -16,7 +17,8 @@ struct World {
     streams: UpdateStreams<Key, u32>,
     /// The sender's checkpoint of unacknowledged updates.
     stored: BTreeMap<Key, VecDeque<Update<u32>>>,
-    /// The number to send as the body of each stream's next update; `None` after the stream's terminal update.
+    /// The number to send as the body of each stream's next update; `None` after the stream's
+    /// terminal update.
     next: BTreeMap<Key, Option<u32>>,
     to_receiver: VecDeque<(Key, Update<u32>)>,
     to_sender: VecDeque<(Key, Uuid16)>,
@@ -90,8 +92,8 @@ impl World {
                     let first = self.stored.get_mut(&key).and_then(VecDeque::pop_front).unwrap();
                     assert_eq!(first.uuid, uuid);
                 }
-                // Only a late duplicate acknowledgement may be rejected, never the acknowledgement of the update in
-                // flight.
+                // Only a late duplicate acknowledgement may be rejected, never the acknowledgement
+                // of the update in flight.
                 Err(_) => assert!(
                     self.stored.get(&key).is_none_or(|s| s.front().is_none_or(|u| u.uuid != uuid))
                 ),

@@ -120,8 +120,8 @@ fn power_loss_drops_newest_batches_in_both_engines() {
     let synced = log_length(dir.path());
     (1..5).for_each(|number| store.write_derived(numbered_batch(number)).expect("writes"));
     let unsynced = log_length(dir.path()) - synced;
-    // Truncate the log in steps of 16 bytes. Each batch is larger than one step, so every possible number of surviving
-    // batches is tested.
+    // Truncate the log in steps of 16 bytes. Each batch is larger than one step, so every possible
+    // number of surviving batches is tested.
     let cuts = (0..unsynced).step_by(16).chain([unsynced]);
     let mut found = Vec::from_iter(cuts.map(|lost| after_power_loss(dir.path(), lost)));
     found.dedup();
@@ -157,7 +157,8 @@ fn opening_makes_recovered_data_durable() {
 fn crashes_before_during_or_after_write() {
     let disk = Disk::new("/nowhere");
     let batch = Batch::new().put("one", "k", "v");
-    // Each case: the steps before the crash, whether the batch is then written, and whether it is synced.
+    // Each case: the steps before the crash, whether the batch is then written, and whether it is
+    // synced.
     for (steps, written, synced) in [(0, false, false), (1, true, false), (2, true, true)] {
         let store = simulated(&disk);
         store.write_and_sync(Batch::new().delete("one", "k")).expect("writes");

@@ -8,8 +8,8 @@ use super::{ContainerError, ImageRequest};
 const DISCOVERY_LABELS: [&str; 3] = ["version", "os", "arch"];
 
 impl ImageRequest {
-    /// Returns the name under which agents pull and store an App Container image: `appc://NAME[,KEY=VALUE]…`. As for
-    /// other images, the agent validates that name.
+    /// Returns the name under which agents pull and store an App Container image:
+    /// `appc://NAME[,KEY=VALUE]…`. As for other images, the agent validates that name.
     ///
     /// # Errors
     /// Fails if a field contains a separator, with which it could pose as another field.

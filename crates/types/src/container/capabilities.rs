@@ -1,4 +1,5 @@
-//! Linux capabilities of a container. A capability set is a `u64` in which bit N stands for capability number N.
+//! Linux capabilities of a container. A capability set is a `u64` in which bit N stands for
+//! capability number N.
 
 use mezzo_proto::v1;
 use mezzo_proto::v1::capability_info::Capability;
@@ -24,8 +25,9 @@ pub struct CapabilityRequest {
 impl CapabilityRequest {
     /// Returns the bounding set of the container, given the agent's `default` set.
     ///
-    /// As in Mesos, a request without a bounding set uses its effective set as the bounding set. As in Docker,
-    /// `cap-add` wins if a capability is also in `cap-drop`, except that `cap-drop` wins over `cap-add=ALL`.
+    /// As in Mesos, a request without a bounding set uses its effective set as the bounding set. As
+    /// in Docker, `cap-add` wins if a capability is also in `cap-drop`, except that `cap-drop` wins
+    /// over `cap-add=ALL`.
     pub fn bounding_set(&self, default: u64) -> u64 {
         let base = self.bounding.or(self.effective).unwrap_or(default);
         match self.added {

@@ -4,8 +4,8 @@ use std::net::IpAddr;
 
 use super::ContainerError;
 
-/// Changes to a container's `/etc/resolv.conf` and `/etc/hosts`. An empty list keeps the host's setting. No string
-/// contains white space.
+/// Changes to a container's `/etc/resolv.conf` and `/etc/hosts`. An empty list keeps the host's
+/// setting. No string contains white space.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DnsRequest {
     pub servers: Vec<IpAddr>,
@@ -13,7 +13,8 @@ pub struct DnsRequest {
     pub search: Vec<String>,
     /// Options of resolv.conf(5), such as `ndots:2`.
     pub options: Vec<String>,
-    /// Additional entries of `/etc/hosts`. `None` stands for the address at which the container reaches its host.
+    /// Additional entries of `/etc/hosts`. `None` stands for the address at which the container
+    /// reaches its host.
     pub hosts: Vec<(String, Option<IpAddr>)>,
 }
 

@@ -1,4 +1,5 @@
-//! Containers of type DOCKER. Their `parameters` are the long options of `docker run`, without the dashes.
+//! Containers of type DOCKER. Their `parameters` are the long options of `docker run`, without the
+//! dashes.
 
 use mezzo_proto::v1::container_info::DockerInfo;
 
@@ -9,8 +10,9 @@ use super::{
     parse_stop_signal,
 };
 
-/// Docker parameters that are accepted but ignored. They are either only descriptive, or control something that the
-/// task's resources or its framework already determine. `docs/tasks/images.md` gives the reason for each.
+/// Docker parameters that are accepted but ignored. They are either only descriptive, or control
+/// something that the task's resources or its framework already determine. `docs/tasks/images.md`
+/// gives the reason for each.
 const IGNORED_PARAMETERS: &[&str] = &[
     "cpu-shares",
     "expose",

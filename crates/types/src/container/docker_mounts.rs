@@ -7,7 +7,8 @@ use super::external_volume::is_local_driver;
 use super::volumes::normalized;
 use super::{ContainerError, TmpfsRequest, VolumeRequest, VolumeSource};
 
-/// Parses `TARGET` or `SOURCE:TARGET[:OPTION,…]`. The source is an absolute path or the name of a volume.
+/// Parses `TARGET` or `SOURCE:TARGET[:OPTION,…]`. The source is an absolute path or the name of a
+/// volume.
 pub(super) fn parse_volume(
     text: &str,
     driver: &str,
@@ -38,7 +39,8 @@ pub(super) fn parse_volume(
     VolumeRequest::new(target, source?, read_only)
 }
 
-/// Returns whether `mode` is a mount propagation by which no mount of the container reaches the host.
+/// Returns whether `mode` is a mount propagation by which no mount of the container reaches the
+/// host.
 fn is_one_way_propagation(mode: &str) -> bool {
     matches!(mode, "private" | "rprivate" | "slave" | "rslave")
 }
@@ -141,7 +143,8 @@ pub(super) fn parse_mount(
     VolumeRequest::new(target, source, read_only)
 }
 
-/// Parses `SOURCE[:TARGET][:rwm]`. The agent's `--allowed-devices` decides which access is possible.
+/// Parses `SOURCE[:TARGET][:rwm]`. The agent's `--allowed-devices` decides which access is
+/// possible.
 pub(super) fn parse_device(
     text: &str,
     invalid: impl Fn(&str) -> ContainerError,

@@ -4,14 +4,16 @@ use std::collections::BTreeMap;
 
 use super::{ContainerError, ContainerRequest, VolumeRequest, VolumeSource};
 
-/// Maximum number of external volumes of a container. Each volume costs several calls to its plugin.
+/// Maximum number of external volumes of a container. Each volume costs several calls to its
+/// plugin.
 const EXTERNAL_VOLUMES_MAX: usize = 16;
 /// Maximum number of volume drivers of an agent. Its offers name them.
 pub const VOLUME_DRIVERS_MAX: usize = 16;
 /// Maximum length of the name of a volume or driver, which becomes a file name.
 const NAME_BYTES_MAX: usize = 255;
 
-/// A volume of a plugin. The agent decides whether the task's role may use the driver and the options.
+/// A volume of a plugin. The agent decides whether the task's role may use the driver and the
+/// options.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExternalVolumeRequest {
     pub driver: String,
@@ -21,8 +23,8 @@ pub struct ExternalVolumeRequest {
     pub options: BTreeMap<String, String>,
 }
 
-/// Validates the name of a volume or driver by Docker's rule for local volumes. Some plugins would read options or a
-/// path from a name such as `size=5,name=a` or `host/share`.
+/// Validates the name of a volume or driver by Docker's rule for local volumes. Some plugins would
+/// read options or a path from a name such as `size=5,name=a` or `host/share`.
 ///
 /// # Errors
 /// States the rule, and calls the name `field`.

@@ -4,8 +4,8 @@ use mezzo_proto::v1;
 
 use super::ContainerError;
 
-/// Lowest limits. A process cannot be killed while it waits for throttled I/O, and it may hold locks of the file system
-/// that other tasks need, so each request must complete soon.
+/// Lowest limits. A process cannot be killed while it waits for throttled I/O, and it may hold
+/// locks of the file system that other tasks need, so each request must complete soon.
 const BYTES_PER_SECOND_MIN: u64 = 1 << 20;
 const OPERATIONS_PER_SECOND_MIN: u64 = 10;
 

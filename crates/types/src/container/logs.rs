@@ -10,7 +10,8 @@ pub struct LogRequest {
     pub max_bytes: Option<u64>,
     /// Number of files to keep of each stream, including the current file. At least 1.
     pub max_files: Option<u32>,
-    /// The parameters that have no equivalent. An option appears without its value, which may be a secret.
+    /// The parameters that have no equivalent. An option appears without its value, which may be a
+    /// secret.
     pub ignored: Vec<String>,
 }
 

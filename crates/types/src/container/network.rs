@@ -22,7 +22,8 @@ const MARATHON_BRIDGE: &str = "mesos-bridge";
 /// DC/OS' name for the cluster network.
 const DCOS_NETWORK: &str = "dcos";
 
-/// Maximum number of networks of a container. Each network costs an interface and a run of its plugins.
+/// Maximum number of networks of a container. Each network costs an interface and a run of its
+/// plugins.
 const NETWORKS_MAX: usize = 8;
 /// Maximum number of port mappings of a container. Every status update repeats them.
 const MAPPINGS_MAX: usize = 256;
@@ -34,7 +35,8 @@ const BITS_PER_SECOND_MIN: u64 = 8000;
 /// Maximum number of search domains of one network. Each domain adds a query to most lookups.
 const SEARCH_DOMAINS_MAX: usize = 3;
 
-/// Returns whether `name` selects the cluster network. An agent prefers a CNI network that has this name.
+/// Returns whether `name` selects the cluster network. An agent prefers a CNI network that has this
+/// name.
 pub fn is_cluster_network(name: &str) -> bool {
     matches!(name, CLUSTER_NETWORK | DCOS_NETWORK)
 }
@@ -54,7 +56,8 @@ pub enum NetworkMode {
 /// A network to join.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct NetworkRequest {
-    /// [`BRIDGE_NETWORK`], a [name of the cluster network](is_cluster_network), or the name of a CNI network.
+    /// [`BRIDGE_NETWORK`], a [name of the cluster network](is_cluster_network), or the name of a
+    /// CNI network.
     pub name: String,
     pub port_mappings: Vec<PortMapping>,
     /// Labels for CNI plugins.
@@ -132,7 +135,8 @@ impl NetworkMode {
                 HOST_NETWORK => return Ok(NetworkMode::Host),
                 NO_NETWORK => return Ok(NetworkMode::None),
                 name if !names.insert(name) => "a container can join it only once",
-                // The plugin `portmap` also translates the packets that another machine sends to 127.0.0.1.
+                // The plugin `portmap` also translates the packets that another machine sends to
+                // 127.0.0.1.
                 name if name != BRIDGE_NETWORK
                     && !is_cluster_network(name)
                     && has_loopback_port =>

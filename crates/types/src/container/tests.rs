@@ -39,7 +39,8 @@ fn volume(target: &str, host_path: &str) -> v1::Volume {
     }
 }
 
-/// Regression test: one task made the agent create 100,000 directories, while other launches waited.
+/// Regression test: one task made the agent create 100,000 directories, while other launches
+/// waited.
 #[test]
 fn refuses_deep_volume_paths() {
     let info = |target: &str, source: &str| v1::ContainerInfo {

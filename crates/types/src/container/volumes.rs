@@ -9,9 +9,11 @@ use super::external_volume::is_local_driver;
 use super::{ContainerError, ContainerRequest, ExternalVolumeRequest, ImageRequest};
 use crate::validate_container_path;
 
-/// Maximum number of volumes of a container. Each volume takes a file descriptor while the container starts.
+/// Maximum number of volumes of a container. Each volume takes a file descriptor while the
+/// container starts.
 const VOLUMES_MAX: usize = 128;
-/// Maximum number of image volumes per container. The limit is low, because each image must be pulled and mounted.
+/// Maximum number of image volumes per container. The limit is low, because each image must be
+/// pulled and mounted.
 const IMAGE_VOLUMES_MAX: usize = 16;
 /// Maximum length of a path, as in the kernel.
 const PATH_BYTES_MAX: usize = 4095;
@@ -19,7 +21,8 @@ const PATH_BYTES_MAX: usize = 4095;
 /// A file or directory to mount in a container.
 #[derive(Clone, Debug, PartialEq)]
 pub struct VolumeRequest {
-    /// Path in the container, without `.`, `..` and repeated slashes. A relative path is in the sandbox.
+    /// Path in the container, without `.`, `..` and repeated slashes. A relative path is in the
+    /// sandbox.
     pub target: String,
     pub source: VolumeSource,
     pub read_only: bool,
@@ -30,21 +33,24 @@ pub struct VolumeRequest {
 pub enum VolumeSource {
     /// An absolute path of the host.
     HostPath(String),
-    /// A relative path in the sandbox. It may refer to a persistent volume. A missing directory is created.
+    /// A relative path in the sandbox. It may refer to a persistent volume. A missing directory is
+    /// created.
     SandboxPath(String),
     /// Like `SandboxPath`, but in the sandbox of the pod or parent container.
     ParentSandboxPath(String),
-    /// A directory that the agent keeps under this name for the task's role, like a volume of Docker's `local` driver.
-    /// With `copy`, an empty volume first receives the image's files at the target.
+    /// A directory that the agent keeps under this name for the task's role, like a volume of
+    /// Docker's `local` driver. With `copy`, an empty volume first receives the image's files at
+    /// the target.
     Named { name: String, copy: bool },
     /// A volume of a Docker volume plugin.
     External(ExternalVolumeRequest),
-    /// A writable directory that starts with the image's files at the target, and ends with the container.
+    /// A writable directory that starts with the image's files at the target, and ends with the
+    /// container.
     Anonymous,
     /// The absolute path of a device node of the host.
     Device(String),
-    /// The file system of an image. Writes to it are visible only in this container, and are lost when the container
-    /// ends.
+    /// The file system of an image. Writes to it are visible only in this container, and are lost
+    /// when the container ends.
     Image(ImageRequest),
     /// An empty file system in memory. Without a size, only the container's memory limit applies.
     Tmpfs(TmpfsRequest),
@@ -93,7 +99,8 @@ impl VolumeRequest {
         Ok(VolumeRequest { target, source, read_only })
     }
 
-    /// `driver` is `DockerInfo.volume_driver`. As in Mesos, it turns a relative `host_path` into the name of a volume.
+    /// `driver` is `DockerInfo.volume_driver`. As in Mesos, it turns a relative `host_path` into
+    /// the name of a volume.
     pub(super) fn parse(volume: &v1::Volume, driver: &str) -> Result<Self, ContainerError> {
         let target = &volume.container_path;
         let invalid = |rule: &str| ContainerError::with_value("the volume at", target, rule);
@@ -107,7 +114,8 @@ impl VolumeRequest {
             (Some(path), None, None) => VolumeSource::path(path)?,
             (None, Some(image), None) => VolumeSource::Image(ImageRequest::parse(image)?),
             (None, None, Some(source)) => VolumeSource::parse(source, driver, invalid)?,
-            // For a volume without a source, Mesos' Docker containerizer creates an anonymous volume.
+            // For a volume without a source, Mesos' Docker containerizer creates an anonymous
+            // volume.
             (None, None, None) => VolumeSource::anonymous(target)?,
             _ => return Err(invalid("set only one of host_path, image and source")),
         };
@@ -125,7 +133,8 @@ impl VolumeSource {
         Ok(if path.starts_with('/') { Self::HostPath(path) } else { Self::SandboxPath(path) })
     }
 
-    /// Returns the source of a volume that names only its target. A target in the sandbox gets a directory there.
+    /// Returns the source of a volume that names only its target. A target in the sandbox gets a
+    /// directory there.
     pub(super) fn anonymous(target: &str) -> Result<Self, ContainerError> {
         if target.starts_with('/') {
             Ok(Self::Anonymous)
@@ -221,8 +230,9 @@ impl ContainerRequest {
         Err(ContainerError::with_value("the volume at", &volume.target, rule))
     }
 
-    /// Refuses a volume with an absolute mount path in a container without an image. Such a container sees the host's
-    /// file system, so the volume could replace files that privileged programs trust, such as `/etc/passwd`.
+    /// Refuses a volume with an absolute mount path in a container without an image. Such a
+    /// container sees the host's file system, so the volume could replace files that privileged
+    /// programs trust, such as `/etc/passwd`.
     pub(super) fn check_volume_paths(&self) -> Result<(), ContainerError> {
         let absolute = self.volumes.iter().find(|volume| volume.target.starts_with('/'));
         match absolute.filter(|_| self.image.is_none()) {

@@ -44,7 +44,8 @@ fn both_reservation_formats_mean_the_same() {
             r#","reservations":[{"type":"STATIC","role":"a"},{"type":"DYNAMIC","role":"a/b"}]"#,
             "cpus(a)(dynamic a/b):1",
         ),
-        // The message has both the older `role` field and the newer `reservations` list, and the two do not conflict.
+        // The message has both the older `role` field and the newer `reservations` list, and the
+        // two do not conflict.
         (r#","role":"web","reservations":[{"type":"STATIC","role":"web"}]"#, "cpus(web):1"),
         (r#","role":"*","reservations":[{"type":"STATIC","role":"web"}]"#, "cpus(web):1"),
     ];
@@ -200,8 +201,8 @@ fn an_error_names_the_resource() {
     );
 }
 
-/// Regression test: amounts whose sum exceeds the maximum were accepted and merged. Converting the merged resource to
-/// protobuf then gave an invalid message.
+/// Regression test: amounts whose sum exceeds the maximum were accepted and merged. Converting the
+/// merged resource to protobuf then gave an invalid message.
 #[test]
 fn rejects_amounts_whose_sum_exceeds_the_maximum() {
     let half = message(&scalar("mem", "5e11", ""));

@@ -1,7 +1,7 @@
 //! The path at which a volume appears in a sandbox.
 
-/// Maximum number of components in a volume's path. The agent creates a directory for each component, so a very deep
-/// path would delay the launches of other tasks.
+/// Maximum number of components in a volume's path. The agent creates a directory for each
+/// component, so a very deep path would delay the launches of other tasks.
 const PATH_COMPONENTS_MAX: usize = 32;
 
 /// The reason why a volume's path is invalid. The message completes the sentence "the path …".

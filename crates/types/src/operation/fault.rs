@@ -125,8 +125,8 @@ pub enum OperationFault {
 /// The reason why a conversion cannot be applied.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum ConversionError {
-    /// Some of the `wanted` resources are not available. `left` lists the available resources that match a wanted
-    /// resource in all but amount.
+    /// Some of the `wanted` resources are not available. `left` lists the available resources that
+    /// match a wanted resource in all but amount.
     #[error("the operation needs {wanted}, but only {left} is available")]
     Missing { wanted: Resources, left: Resources },
     #[error(

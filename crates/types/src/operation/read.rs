@@ -55,8 +55,8 @@ fn parse_reserve(body: &v1::offer::operation::Reserve) -> Result<ResourceOperati
         if !is_dynamic(resource) {
             return Err(Fault::NotDynamic { field, resource: resource.to_string() });
         }
-        // Refuse to reserve a persistent volume. The path of its data depends on its role, so the role cannot
-        // change.
+        // Refuse to reserve a persistent volume. The path of its data depends on its role, so the
+        // role cannot change.
         if resource.persistence_id().is_some() {
             return Err(Fault::ReservesVolume(resource.to_string()));
         }
@@ -68,8 +68,9 @@ fn parse_reserve(body: &v1::offer::operation::Reserve) -> Result<ResourceOperati
     let source = parse_resources("reserve.source", &body.source)?;
     check_same_reservations("reserve.source", &source)?;
     check_same_reservations(field, &resources)?;
-    // Refuse to change a static reservation, because only the agent's configuration may define it. The agent would
-    // checkpoint the changed reservation, and then fail to restart because its configuration differs.
+    // Refuse to change a static reservation, because only the agent's configuration may define it.
+    // The agent would checkpoint the changed reservation, and then fail to restart because its
+    // configuration differs.
     if static_reservation(&source) != static_reservation(&resources) {
         return Err(Fault::ChangesStaticReservation);
     }
@@ -118,8 +119,8 @@ fn parse_grow(body: &v1::offer::operation::GrowVolume) -> Result<ResourceOperati
     let Some(addition) = addition.iter().next().cloned() else {
         return Err(Fault::NotPositive { field, amount });
     };
-    // Check that the added space is the same kind of disk as the volume, with the same reservations and source. If so,
-    // `insert` merges the two into one resource.
+    // Check that the added space is the same kind of disk as the volume, with the same reservations
+    // and source. If so, `insert` merges the two into one resource.
     let mut merged = Resources::from(without_volume(&volume));
     merged.insert(addition.clone());
     if merged.iter().count() != 1 {
@@ -175,8 +176,8 @@ fn parse_volumes(field: &'static str, messages: &[v1::Resource]) -> Result<Resou
         if mount.host_path.is_some() {
             return Err(Fault::HostPath { field, resource: resource() });
         }
-        // Refuse `source` and `image`. They have no effect on a persistent volume, and a secret in them would be stored
-        // and displayed as part of the resource.
+        // Refuse `source` and `image`. They have no effect on a persistent volume, and a secret in
+        // them would be stored and displayed as part of the resource.
         if mount.source.is_some() || mount.image.is_some() {
             return Err(Fault::MountSource { field, resource: resource() });
         }
@@ -212,8 +213,9 @@ fn parse_resources(field: &'static str, messages: &[v1::Resource]) -> Result<Res
         if disk.persistence.is_none() && disk.source.is_none() {
             return Err(Fault::EmptyDisk { field, resource: resource.to_string() });
         }
-        // Refuse mount settings (`disk.volume`) on a disk that is not a persistent volume. Resource comparisons ignore
-        // these settings, so RESERVE and UNRESERVE would attach them to the agent's disk.
+        // Refuse mount settings (`disk.volume`) on a disk that is not a persistent volume. Resource
+        // comparisons ignore these settings, so RESERVE and UNRESERVE would attach them to the
+        // agent's disk.
         if disk.persistence.is_none() && disk.volume.is_some() {
             return Err(Fault::MountWithoutVolume { field, resource: resource.to_string() });
         }

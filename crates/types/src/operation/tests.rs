@@ -369,8 +369,8 @@ fn valid_operation() -> impl Strategy<Value = (Resources, ResourceOperation)> {
 }
 
 proptest! {
-    /// Also checks that an operation round-trips through protobuf, and that setting the allocation role before or after
-    /// the operation gives the same result.
+    /// Also checks that an operation round-trips through protobuf, and that setting the allocation
+    /// role before or after the operation gives the same result.
     #[test]
     fn quantities_are_conserved_and_every_operation_can_be_undone(
         (agent, operation) in valid_operation()

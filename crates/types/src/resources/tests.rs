@@ -220,8 +220,9 @@ fn a_million_operations_leave_no_drift() {
     assert_eq!(free, total);
 }
 
-/// Generates resources of every kind: plain, reserved or allocated resources, volumes and mount disks. Port numbers and
-/// set items are drawn from `port`. Two calls with disjoint ranges therefore share no ports or items.
+/// Generates resources of every kind: plain, reserved or allocated resources, volumes and mount
+/// disks. Port numbers and set items are drawn from `port`. Two calls with disjoint ranges
+/// therefore share no ports or items.
 fn some_resources(port: std::ops::Range<u64>) -> impl Strategy<Value = Resources> {
     let resource_strategy = (0..6usize, 1i64..5_000, port, 0..3usize, 0..3usize, any::<bool>())
         .prop_map(|(kind, amount, port, reservation_index, allocation_index, revocable)| {
@@ -301,8 +302,8 @@ proptest! {
     #[test]
     fn lists_round_trip_through_protobuf(a in some_resources(0..20)) {
         prop_assert_eq!(Resources::from_proto(&a.to_proto()), Ok(a.clone()));
-        // The generated resources have no refined reservations, so they also round-trip through the older protobuf
-        // format, which has a single `role` field.
+        // The generated resources have no refined reservations, so they also round-trip through the
+        // older protobuf format, which has a single `role` field.
         prop_assert_eq!(Resources::from_proto(&a.to_proto_unrefined().unwrap()), Ok(a));
     }
 

@@ -78,10 +78,12 @@ fn call(kind: Type, framework: &[u8], executor: &[u8]) -> Writer {
     Writer::default().bytes(1, executor).bytes(2, framework).int32(3, kind as i32)
 }
 
-/// Translates a `StatusUpdate` to a `call::Update`. In v0, the agent sets the status's source and uuid.
+/// Translates a `StatusUpdate` to a `call::Update`. In v0, the agent sets the status's source and
+/// uuid.
 fn status_update(update: Reader<'_>) -> Result<Writer, DecodeError> {
     let status = update.required(4, "status")?;
-    // An appended field replaces the earlier value, provided that the status does not end inside a field.
+    // An appended field replaces the earlier value, provided that the status does not end inside a
+    // field.
     Reader::new(status)?;
     let status = Writer(status.to_vec())
         .int32(STATUS_SOURCE, Source::Executor as i32)

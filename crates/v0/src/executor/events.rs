@@ -27,7 +27,8 @@ pub(super) struct Translator {
 }
 
 impl Translator {
-    /// Creates the translator of one subscription. `is_return` is true if the executor has been registered before.
+    /// Creates the translator of one subscription. `is_return` is true if the executor has been
+    /// registered before.
     pub(super) fn new(is_return: bool) -> Self {
         Translator { is_return, ..Translator::default() }
     }

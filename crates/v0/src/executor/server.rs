@@ -25,9 +25,11 @@ use crate::envelope::Envelope;
 use crate::link::{Link, LinkBudget, Route};
 use crate::{DecodedCall, Error, Upid};
 
-/// Maximum number of links to one executor: the current link, and those that are being opened or closed.
+/// Maximum number of links to one executor: the current link, and those that are being opened or
+/// closed.
 const LINKS_PER_EXECUTOR: usize = 4;
-/// Pause before an executor is asked to return, so that an executor that closes every link cannot cause a busy loop.
+/// Pause before an executor is asked to return, so that an executor that closes every link cannot
+/// cause a busy loop.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The driver of an executor.
@@ -40,7 +42,8 @@ pub struct Driver {
 
 /// The executor API of an agent.
 pub trait Agent: Send + Sync + 'static {
-    /// Validates a SUBSCRIBE call and opens its subscription. Dropping the events ends the subscription.
+    /// Validates a SUBSCRIBE call and opens its subscription. Dropping the events ends the
+    /// subscription.
     fn subscribe(
         &self,
         call: Call,
@@ -171,7 +174,8 @@ impl<A: Agent> Executors<A> {
         tokio::spawn(async move {
             forward(events, link, Translator::new(is_return)).await;
             tokio::time::sleep(RECONNECT_PAUSE).await;
-            // The agent also ends the subscription of an executor that reads too slowly, and expects it to return.
+            // The agent also ends the subscription of an executor that reads too slowly, and
+            // expects it to return.
             let is_replaced = self.links.usage(&key) > 1;
             if !is_replaced && self.agent.runs(&key.0, &key.1) {
                 self.reconnect(from).await;
@@ -188,7 +192,8 @@ impl<A: Agent> Executors<A> {
             true => TcpSocket::new_v4(),
             false => Err(io::Error::other("the address is not local")),
         });
-        // A driver that is asked to reconnect addresses all later messages to the sender of that request.
+        // A driver that is asked to reconnect addresses all later messages to the sender of that
+        // request.
         let id = match (&self.config.tokens, &to.claims) {
             (Some(tokens), Some(claims)) => format!("slave({})", tokens.issue(claims)),
             _ => "slave(1)".to_owned(),

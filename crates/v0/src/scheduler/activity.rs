@@ -1,11 +1,11 @@
-//! Keeps a session alive after its link has closed. The last calls of a driver that exits, such as TEARDOWN, travel on
-//! another connection.
+//! Keeps a session alive after its link has closed. The last calls of a driver that exits, such as
+//! TEARDOWN, travel on another connection.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// The wait counts ticks instead of using a deadline. A stall of the master, during which calls stay unread, then
-/// counts as only one tick.
+/// The wait counts ticks instead of using a deadline. A stall of the master, during which calls
+/// stay unread, then counts as only one tick.
 const TICK: Duration = Duration::from_millis(100);
 /// Number of consecutive ticks without a call that end the wait.
 const IDLE_TICKS: u32 = 10;

@@ -14,14 +14,17 @@ use uuid::Uuid;
 use crate::envelope::Envelope;
 use crate::{Error, Upid};
 
-/// Maximum number of open challenges, and of remembered logins. A driver needs each for a few round trips.
+/// Maximum number of open challenges, and of remembered logins. A driver needs each for a few round
+/// trips.
 const ENTRIES_MAX: usize = 1024;
-/// Lifetime of a challenge or login. It covers several attempts to subscribe, which are up to a minute apart.
+/// Lifetime of a challenge or login. It covers several attempts to subscribe, which are up to a
+/// minute apart.
 const LIFETIME: Duration = Duration::from_secs(600);
 /// Time after a wrong response in which no response is checked.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(100);
 
-/// The error for the driver. Only the log names the cause, so that callers cannot find out which principals exist.
+/// The error for the driver. Only the log names the cause, so that callers cannot find out which
+/// principals exist.
 pub(super) const FAILURE: &str = "Master refused authentication: the principal or secret is wrong, or the secret is \
     hashed in the master's --credentials; CRAM-MD5 needs the plain secret there";
 
@@ -53,7 +56,8 @@ impl<V> Recent<V> {
     }
 }
 
-/// Limits the rate of wrong guesses. Correct responses wait too, or a guesser could take any delay for a refusal.
+/// Limits the rate of wrong guesses. Correct responses wait too, or a guesser could take any delay
+/// for a refusal.
 pub(super) struct Throttle {
     next_check: Mutex<Instant>,
 }

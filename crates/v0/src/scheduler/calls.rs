@@ -25,7 +25,8 @@ pub enum Message {
     Call { call: DecodedCall<Call>, task_infos: Vec<Bytes> },
     /// The driver was aborted, and will ignore all offers.
     Deactivate,
-    /// Begins the authentication of the named scheduler. The sender is a helper process of its driver.
+    /// Begins the authentication of the named scheduler. The sender is a helper process of its
+    /// driver.
     Authenticate(Upid),
     /// Asks for the CRAM-MD5 challenge.
     AuthenticationStart,
@@ -65,7 +66,8 @@ pub fn parse(name: &str, body: &Bytes, budget: &Budget) -> Result<Message, Error
     })
 }
 
-/// Translates the only call whose field numbers differ: v0 has `force` before the other optional fields.
+/// Translates the only call whose field numbers differ: v0 has `force` before the other optional
+/// fields.
 fn subscribe(fields: Reader<'_>, budget: &Budget) -> Result<Message, Error> {
     let old = Reader::new(fields.required(SUBSCRIBE, "subscribe")?)?;
     let (info, force, suppressed_roles, constraints) =
@@ -106,8 +108,9 @@ pub(super) fn decline(offer_ids: Vec<OfferId>, filters: Option<Filters>) -> Call
     Call { decline: Some(call::Decline { offer_ids, filters }), ..call_of_type(Type::Decline) }
 }
 
-/// Returns the calls to make if `accept` is refused. A driver ignores responses, so it would otherwise keep the offers
-/// and wait for its tasks forever. The reconciliation reports the tasks as lost.
+/// Returns the calls to make if `accept` is refused. A driver ignores responses, so it would
+/// otherwise keep the offers and wait for its tasks forever. The reconciliation reports the tasks
+/// as lost.
 pub(super) fn fallback(accept: &call::Accept) -> Vec<Call> {
     let tasks = accept.operations.iter().flat_map(|operation| {
         let grouped = operation.launch_group.iter().flat_map(|launch| &launch.task_group.tasks);

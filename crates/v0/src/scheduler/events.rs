@@ -7,8 +7,8 @@ use crate::wire::{Outgoing, Writer};
 
 /// Translates an event that follows SUBSCRIBED. Returns `None` if v0 has no such event.
 ///
-/// `master` is the master's UPID. It also stands in for the agents' UPIDs, so that the driver sends its framework
-/// messages to the master, which checks them.
+/// `master` is the master's UPID. It also stands in for the agents' UPIDs, so that the driver sends
+/// its framework messages to the master, which checks them.
 pub(super) fn translate(event: Event, framework: &FrameworkId, master: &str) -> Option<Outgoing> {
     Some(match event.r#type() {
         event::Type::Offers => {

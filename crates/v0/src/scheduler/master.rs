@@ -10,15 +10,16 @@ use crate::{DecodedCall, Error};
 
 /// The scheduler API of the leading master.
 pub trait Master: Send + Sync + 'static {
-    /// Validates a SUBSCRIBE call and opens its subscription. Returns the id and the events of the new stream.
-    /// Dropping the events ends the subscription.
+    /// Validates a SUBSCRIBE call and opens its subscription. Returns the id and the events of the
+    /// new stream. Dropping the events ends the subscription.
     fn subscribe(
         &self,
         call: DecodedCall<Call>,
         principal: Option<Principal>,
     ) -> impl Future<Output = Result<(u64, BoxStream<'static, Box<Event>>), Error>> + Send;
 
-    /// Validates and carries out any other call. `task_infos` holds the original bytes of the call's tasks.
+    /// Validates and carries out any other call. `task_infos` holds the original bytes of the
+    /// call's tasks.
     fn call(
         &self,
         stream: u64,

@@ -24,8 +24,8 @@ use crate::link::{Link, LinkBudget, Route};
 use crate::wire::{Outgoing, Writer};
 use crate::{Error, Upid};
 
-/// The master opens at most one link per this many allowed connections, which leaves enough file descriptors for its
-/// store.
+/// The master opens at most one link per this many allowed connections, which leaves enough file
+/// descriptors for its store.
 const CONNECTIONS_PER_LINK: usize = 8;
 
 /// Settings of [`Schedulers`].
@@ -75,8 +75,8 @@ impl<M: Master> Schedulers<M> {
         })
     }
 
-    /// Returns the UPIDs of the subscribed drivers by framework id. A UPID lets every process with the driver's IP
-    /// address act as the framework.
+    /// Returns the UPIDs of the subscribed drivers by framework id. A UPID lets every process with
+    /// the driver's IP address act as the framework.
     pub fn upids(&self) -> BTreeMap<String, String> {
         let sessions = self.sessions.lock();
         sessions
@@ -169,8 +169,8 @@ impl<M: Master> Schedulers<M> {
         Ok(())
     }
 
-    /// Returns whether a driver without a session would wait forever. A driver subscribes again only when ZooKeeper
-    /// announces a new leader.
+    /// Returns whether a driver without a session would wait forever. A driver subscribes again
+    /// only when ZooKeeper announces a new leader.
     fn is_stranded(&self, call: &Call) -> bool {
         let state = call.framework_id.as_ref().and_then(|id| self.master.state(id));
         !self.config.has_zookeeper || state == Some(FrameworkState::Disconnected)
@@ -238,8 +238,8 @@ impl<M: Master> Schedulers<M> {
         Link::open(TcpSocket::new_v4(), route, self.config.limits.peer).await
     }
 
-    /// Returns the way back to the sender. Ignores the IP address in `to`, which would let a caller direct the master's
-    /// requests at any machine.
+    /// Returns the way back to the sender. Ignores the IP address in `to`, which would let a caller
+    /// direct the master's requests at any machine.
     fn route(&self, envelope: &Envelope, to: &Upid) -> Route {
         // A driver ignores messages unless they name the address that it dialled.
         let advertised = self

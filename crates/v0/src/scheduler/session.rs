@@ -19,15 +19,16 @@ use super::{FrameworkState, Master, calls, events};
 use crate::link::{Link, Route};
 use crate::{DecodedCall, Error};
 
-/// Time after a subscription in which a resubscription is taken for a retry that crossed the answer. Ignoring it is
-/// safe, because a driver retries until it gets an answer.
+/// Time after a subscription in which a resubscription is taken for a retry that crossed the
+/// answer. Ignoring it is safe, because a driver retries until it gets an answer.
 const RETRY_WINDOW: Duration = Duration::from_secs(2);
 
 /// A received SUBSCRIBE.
 pub(super) struct Subscribe {
     pub(super) call: DecodedCall<Call>,
     pub(super) force: bool,
-    /// A driver that loses this connection opens a connection per call, so its calls can overtake each other.
+    /// A driver that loses this connection opens a connection per call, so its calls can overtake
+    /// each other.
     pub(super) connection: KeepOpen,
 }
 
@@ -201,8 +202,8 @@ impl<M: Master> Session<M> {
         })
     }
 
-    /// Answers a further SUBSCRIBE. A driver that lost sight of the leader has ignored all events since then, so it
-    /// gets a new subscription.
+    /// Answers a further SUBSCRIBE. A driver that lost sight of the leader has ignored all events
+    /// since then, so it gets a new subscription.
     async fn resubscribe(
         &self,
         link: &mut Link,
@@ -217,7 +218,8 @@ impl<M: Master> Session<M> {
             return Ok(());
         }
         let offers = self.master.offers(framework);
-        // End the old subscription last. A framework without a failover timeout is removed once it has no subscription.
+        // End the old subscription last. A framework without a failover timeout is removed once it
+        // has no subscription.
         *current = match self.subscribe(repeated).await {
             Err(Error::Unavailable(_)) => return Ok(()),
             result => result?,

@@ -28,8 +28,8 @@ impl Certificate {
         self.names.iter().any(|name| certificate_name_matches(name, host))
     }
 
-    /// Returns the time after two thirds of the lifetime. The lower bound keeps a backdated certificate, or a wrong
-    /// clock, from causing one order after another.
+    /// Returns the time after two thirds of the lifetime. The lower bound keeps a backdated
+    /// certificate, or a wrong clock, from causing one order after another.
     pub(crate) fn renewal_time(&self, received: Timestamp) -> Timestamp {
         let regular = self.not_before.plus(self.lifetime() * 2 / 3);
         regular.max(received.plus(self.not_after.since(received) / 2))

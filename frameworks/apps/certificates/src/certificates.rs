@@ -16,7 +16,8 @@ use crate::handovers::Handovers;
 use crate::records::{Journal, Record};
 use crate::{Account, CopyError, Job, Outcome, SecretCopy, SecretId};
 
-/// Maximum time between two reviews. Certificates follow the wall clock, whose jumps no timer reports.
+/// Maximum time between two reviews. Certificates follow the wall clock, whose jumps no timer
+/// reports.
 const REVIEW_INTERVAL: Duration = Duration::from_mins(5);
 /// Maximum number of records in one write, which keeps the write below the masters' limit.
 const BATCH_RECORDS_MAX: usize = 64;
@@ -64,7 +65,8 @@ impl Certificates {
         &self.journal.unreadable
     }
 
-    /// Postpones all writes and jobs while there is a `reason`. The known certificates keep serving.
+    /// Postpones all writes and jobs while there is a `reason`. The known certificates keep
+    /// serving.
     pub fn set_suspension(&mut self, reason: Option<String>) {
         self.suspension = reason;
         self.reviews = None;
@@ -75,7 +77,8 @@ impl Certificates {
         self.suspension.as_deref()
     }
 
-    /// Sets whether the routers may have routes that the scheduler lacks, as after a restore from a backup.
+    /// Sets whether the routers may have routes that the scheduler lacks, as after a restore from a
+    /// backup.
     pub fn set_recovering(&mut self, is_recovering: bool) {
         if self.is_recovering != is_recovering {
             self.is_recovering = is_recovering;
@@ -185,7 +188,8 @@ impl Certificates {
         }
     }
 
-    /// Returns the next job once all records are stored, so that no crash can undo a delay or lose a private key.
+    /// Returns the next job once all records are stored, so that no crash can undo a delay or lose
+    /// a private key.
     pub fn poll_job(&mut self) -> Option<Job> {
         if self.journal.changes.is_empty() { self.jobs.pop_front() } else { None }
     }

@@ -1,4 +1,5 @@
-//! The accepted versions of secrets. Routes serve these copies, so a bad or removed secret does not affect them.
+//! The accepted versions of secrets. Routes serve these copies, so a bad or removed secret does not
+//! affect them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -166,7 +167,8 @@ impl Copies {
         }
     }
 
-    /// Loads one missing copy at a time. Only routes that no request has checked lack their copy, as after a rollback.
+    /// Loads one missing copy at a time. Only routes that no request has checked lack their copy,
+    /// as after a rollback.
     pub fn load_missing(
         &mut self,
         now: Timestamp,

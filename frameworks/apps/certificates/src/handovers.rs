@@ -1,4 +1,5 @@
-//! Hosts whose routes no longer name a secret. That secret keeps serving until ACME has issued its successor.
+//! Hosts whose routes no longer name a secret. That secret keeps serving until ACME has issued its
+//! successor.
 
 use std::collections::BTreeMap;
 

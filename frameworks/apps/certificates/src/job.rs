@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Account, Certificate, SecretCopy, SecretId};
 
-/// A request to another server. The shell must answer each job with one [`Outcome`] within a bounded time.
+/// A request to another server. The shell must answer each job with one [`Outcome`] within a
+/// bounded time.
 #[derive(Debug)]
 pub enum Job {
     /// Creates an order and a private key, but does not start the validation.
@@ -39,7 +40,8 @@ pub enum Outcome {
 /// The effect of a failure on the next attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailureKind {
-    /// The next attempt continues the order, for which the authority may already have issued a certificate.
+    /// The next attempt continues the order, for which the authority may already have issued a
+    /// certificate.
     Temporary,
     /// Like `Temporary`, with the longest delay.
     RateLimited,

@@ -1,8 +1,9 @@
-//! The certificates of routes, as a state machine without I/O. `docs/apps/https.md` describes the behaviour.
+//! The certificates of routes, as a state machine without I/O. `docs/apps/https.md` describes the
+//! behaviour.
 //!
-//! In each round, the shell passes changed routes and the [`Outcome`]s of jobs to [`Certificates`], and calls
-//! [`handle_timeout`](Certificates::handle_timeout). It then stores the changed records, sends the new set to the
-//! routers, and starts the new [`Job`]s.
+//! In each round, the shell passes changed routes and the [`Outcome`]s of jobs to [`Certificates`],
+//! and calls [`handle_timeout`](Certificates::handle_timeout). It then stores the changed records,
+//! sends the new set to the routers, and starts the new [`Job`]s.
 //!
 //! | Module | Contents |
 //! |---|---|

@@ -36,7 +36,8 @@ pub(crate) fn secret_key(id: &SecretId) -> String {
     format!("{RECORD_PREFIX}secret {} {}", id.role, id.reference)
 }
 
-/// The differences between the state and the store. Records are independent, so any part of the changes may be lost.
+/// The differences between the state and the store. Records are independent, so any part of the
+/// changes may be lost.
 #[derive(Default)]
 pub(crate) struct Journal {
     pub changes: BTreeMap<String, Option<Vec<u8>>>,

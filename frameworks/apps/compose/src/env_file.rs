@@ -1,4 +1,5 @@
-//! The format of `.env` and of the key `env_file`. Messages name only the line, because values may be passwords.
+//! The format of `.env` and of the key `env_file`. Messages name only the line, because values may
+//! be passwords.
 
 use std::path::Path;
 
@@ -15,7 +16,8 @@ pub(crate) enum Format {
     Raw,
 }
 
-/// Adds the variables of the file that `origin` names to `target`. Values refer to `outer`, or else to `target`.
+/// Adds the variables of the file that `origin` names to `target`. Values refer to `outer`, or else
+/// to `target`.
 pub(crate) fn read(
     file: &Path,
     format: Format,
@@ -86,7 +88,8 @@ fn parse_value<'a>(
     None
 }
 
-/// Appends `line` up to the closing quote to `value`. Returns the text after that quote, if the line has it.
+/// Appends `line` up to the closing quote to `value`. Returns the text after that quote, if the
+/// line has it.
 fn unescape<'a>(line: &'a str, quote: char, value: &mut String) -> Option<&'a str> {
     let mut characters = line.chars();
     loop {

@@ -1,4 +1,5 @@
-//! Translates a Compose file into definitions of apps and jobs. The app scheduler knows nothing about Compose.
+//! Translates a Compose file into definitions of apps and jobs. The app scheduler knows nothing
+//! about Compose.
 //!
 //! ```text
 //!  text ──yaml_documents──▶ document ──translate──▶ definitions, secrets, messages

@@ -33,12 +33,14 @@ pub(crate) enum LocalError {
 pub(crate) struct Tree {
     /// The files with their local paths.
     pub files: Vec<(PathBuf, ConfigFile)>,
-    /// The targets of the directories that their files do not imply: the top directory, and empty directories.
+    /// The targets of the directories that their files do not imply: the top directory, and empty
+    /// directories.
     pub directories: Vec<String>,
 }
 
 impl Tree {
-    /// Reads the file or directory `source`, which the container gets at `target`. Skips the targets that other mounts cover.
+    /// Reads the file or directory `source`, which the container gets at `target`. Skips the
+    /// targets that other mounts cover.
     pub fn read(
         source: &Path,
         target: &str,
@@ -100,7 +102,8 @@ fn list(directory: &Path) -> Result<Vec<String>, LocalError> {
     Ok(names)
 }
 
-/// Keeps only the executable bit, because the other bits depend on the umask with which the project was cloned.
+/// Keeps only the executable bit, because the other bits depend on the umask with which the project
+/// was cloned.
 pub(crate) fn config_file(path: &Path, target: String) -> Result<ConfigFile, LocalError> {
     let mut file = ConfigFile::new(target, read(path)?);
     #[cfg(unix)]

@@ -1,7 +1,7 @@
 //! Typed access to a value of the document.
 //!
-//! A reader returns `None` or an empty list for a missing value. It does the same for an invalid value, and reports that
-//! value. All scalars may be strings, because variables produce strings.
+//! A reader returns `None` or an empty list for a missing value. It does the same for an invalid
+//! value, and reports that value. All scalars may be strings, because variables produce strings.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -50,7 +50,8 @@ impl<'a> Node<'a> {
         }
     }
 
-    /// Returns the value of `key`, which thereby counts as known. So get all keys of a mapping before an early return.
+    /// Returns the value of `key`, which thereby counts as known. So get all keys of a mapping
+    /// before an early return.
     pub fn get(&self, key: &'static str) -> Node<'a> {
         match self.value {
             Value::Object(fields) => self.report.mark_read(&self.path, fields, key),
@@ -105,7 +106,8 @@ impl<'a> Node<'a> {
         }
     }
 
-    /// Returns the entries of a mapping whose keys the user chooses. They are sorted, so that their order restarts nothing.
+    /// Returns the entries of a mapping whose keys the user chooses. They are sorted, so that their
+    /// order restarts nothing.
     pub fn entries(&self) -> Vec<(String, Node<'a>)> {
         let mut entries = match self.value {
             Value::Null => Vec::new(),

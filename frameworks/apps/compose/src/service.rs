@@ -55,7 +55,8 @@ pub(crate) fn translate<'a>(
     node: &'a Node<'a>,
     output: &'a mut Translation,
 ) {
-    // Without these empty fields, the scheduler would keep the stored `mezzo`, and add a default port.
+    // Without these empty fields, the scheduler would keep the stored `mezzo`, and add a default
+    // port.
     let definition = json!({
         "id": id, "mezzo": {}, "portDefinitions": [], "container": { "portMappings": [] },
     });

@@ -45,7 +45,8 @@ impl Translation {
         None
     }
 
-    /// The running instance would keep a new writer out, while its own update waits for that writer.
+    /// The running instance would keep a new writer out, while its own update waits for that
+    /// writer.
     fn blocked_writer(&self, new: &Value, old: &App) -> Option<String> {
         if old.instances == 0 || !old.is_sole_writer() {
             return None;

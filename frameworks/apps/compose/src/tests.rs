@@ -1,4 +1,5 @@
-//! The meaning of translations, and their messages. The suite `compose` compares the notations with Docker Compose.
+//! The meaning of translations, and their messages. The suite `compose` compares the notations with
+//! Docker Compose.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -11,7 +11,8 @@ use crate::{Message, Messages};
 /// The label that marks the apps of Compose files. Its value is the service's name.
 pub(crate) const SERVICE_LABEL: &str = "com.docker.compose.service";
 
-/// The apps and jobs of a Compose file. If it has errors, they lack the invalid settings, and serve only to find more errors.
+/// The apps and jobs of a Compose file. If it has errors, they lack the invalid settings, and serve
+/// only to find more errors.
 #[derive(Default)]
 pub struct Translation {
     pub group: PathId,
@@ -36,7 +37,8 @@ impl Translation {
         sources.filter(|name| self.secrets.contains_key(*name)).map(str::to_owned).collect()
     }
 
-    /// Writes the version of a secret into the app `id`, so that a new value changes the definition.
+    /// Writes the version of a secret into the app `id`, so that a new value changes the
+    /// definition.
     pub fn pin_secret(&mut self, id: &PathId, name: &str, version: u64) {
         let definition =
             self.definitions.iter_mut().find(|definition| definition["id"] == id.as_str());
@@ -48,7 +50,8 @@ impl Translation {
         }
     }
 
-    /// Adds an error that the scheduler has found in the list of [`definitions`](Self::definitions).
+    /// Adds an error that the scheduler has found in the list of
+    /// [`definitions`](Self::definitions).
     pub fn add_error(&mut self, detail: &Detail) {
         let path = match self.service_of(&detail.path) {
             Some((service, "")) => format!("services.{service}"),

@@ -20,7 +20,8 @@ pub(crate) struct Scope<'a> {
 }
 
 impl Scope<'_> {
-    /// Replaces the variables in all strings of a value, but not in keys. A string with an error becomes `null`.
+    /// Replaces the variables in all strings of a value, but not in keys. A string with an error
+    /// becomes `null`.
     pub fn interpolate(self, value: &mut Value) {
         match value {
             Value::String(text) => *value = self.expand(text).into(),

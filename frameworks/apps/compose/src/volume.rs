@@ -7,7 +7,8 @@ use crate::content::external_and_name;
 use crate::node::Node;
 use crate::report::EXTENSION;
 
-/// Size of a persistent volume without `x-mezzo.size`. A volume can grow but not shrink, so the default is modest.
+/// Size of a persistent volume without `x-mezzo.size`. A volume can grow but not shrink, so the
+/// default is modest.
 const DEFAULT_SIZE_MB: u64 = 2048;
 
 pub(crate) struct NamedVolume<'a> {

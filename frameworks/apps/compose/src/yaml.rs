@@ -26,7 +26,8 @@ pub fn yaml_documents(text: &str) -> Result<Vec<serde_json::Value>, YamlError> {
     Ok(documents)
 }
 
-/// Merges from the inside out, because `apply_merge` alone misses the merge key of a merged mapping.
+/// Merges from the inside out, because `apply_merge` alone misses the merge key of a merged
+/// mapping.
 fn merge(yaml: &mut Yaml) -> Result<(), serde_norway::Error> {
     let children = match yaml {
         Yaml::Mapping(mapping) => Vec::from_iter(mapping.values_mut()),

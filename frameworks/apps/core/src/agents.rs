@@ -54,7 +54,8 @@ impl Agents {
         self.drains.insert(agent, Drain { inverse_offer, moving });
     }
 
-    /// Records the end of an instance's task. Returns the inverse offer of the drain that this completes.
+    /// Records the end of an instance's task. Returns the inverse offer of the drain that this
+    /// completes.
     pub fn task_ended(&mut self, instance: &Instance) -> Option<OfferId> {
         let drain = self.drains.get_mut(&instance.agent.id)?;
         drain.moving.remove(&instance.id);

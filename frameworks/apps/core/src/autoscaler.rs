@@ -1,7 +1,8 @@
 //! The policy that turns an app's load into a number of instances.
 //!
-//! Each measurement gives a *proposal*, and the app has as many instances as its highest recent proposal. The number
-//! therefore rises at once, falls slowly, and ignores short dips. Missing data proposes the current number.
+//! Each measurement gives a *proposal*, and the app has as many instances as its highest recent
+//! proposal. The number therefore rises at once, falls slowly, and ignores short dips. Missing data
+//! proposes the current number.
 
 mod load;
 mod usage;
@@ -19,13 +20,15 @@ use crate::Instance;
 
 /// Time after which a measurement counts as missing.
 const AGE_MAX: Duration = Duration::from_secs(15);
-/// Number of measurements over which the concurrency is averaged, so that one slow second starts few instances.
+/// Number of measurements over which the concurrency is averaged, so that one slow second starts
+/// few instances.
 const CONCURRENCY_SAMPLES: usize = 3;
 
 /// The routers' view of an app.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct RequestLoad {
-    /// Mean number of open requests over all routers, including the requests that wait for an instance.
+    /// Mean number of open requests over all routers, including the requests that wait for an
+    /// instance.
     pub concurrency: f64,
     /// Time since a request was last open.
     pub idle_for: Duration,
@@ -39,7 +42,8 @@ pub(crate) struct Decision {
     pub reason: String,
 }
 
-/// The recent measurements of one app. A new leader starts without measurements, and so waits the full times.
+/// The recent measurements of one app. A new leader starts without measurements, and so waits the
+/// full times.
 #[derive(Default)]
 pub(crate) struct Autoscaler {
     meters: Meters,
@@ -81,7 +85,8 @@ impl Autoscaler {
         self.idle_for = Duration::ZERO;
     }
 
-    /// Returns a decision if the app should not keep `count` instances, of which `routed` receive requests.
+    /// Returns a decision if the app should not keep `count` instances, of which `routed` receive
+    /// requests.
     pub fn decide(
         &mut self,
         now: Now,

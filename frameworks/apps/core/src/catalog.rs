@@ -1,7 +1,8 @@
 //! The definitions of apps and groups, with their earlier versions.
 //!
-//! A version of a group is only a time. Its content is looked up in the histories of the apps, so changing one app
-//! writes that app and its enclosing groups, regardless of the number of other apps.
+//! A version of a group is only a time. Its content is looked up in the histories of the apps, so
+//! changing one app writes that app and its enclosing groups, regardless of the number of other
+//! apps.
 
 mod claims;
 mod domains;
@@ -148,7 +149,8 @@ impl Catalog {
         self.groups.entry(id).or_insert(group);
     }
 
-    /// Stores the definitions of a plan. `in_use` returns the versions of an app that other records refer to.
+    /// Stores the definitions of a plan. `in_use` returns the versions of an app that other records
+    /// refer to.
     pub(crate) fn commit(
         &mut self,
         plan: &Plan,
@@ -193,9 +195,11 @@ impl Catalog {
         }
     }
 
-    /// Drops the histories of the apps that were removed first, or of all removed apps if storage is short.
+    /// Drops the histories of the apps that were removed first, or of all removed apps if storage
+    /// is short.
     pub(crate) fn purge_removed(&mut self, cx: &mut Context, is_in_use: impl Fn(&PathId) -> bool) {
-        // The threshold is well below a share, so that a tenant at its share gains room by removing apps.
+        // The threshold is well below a share, so that a tenant at its share gains room by removing
+        // apps.
         let is_short = cx.store.bytes() > cx.config.stored_bytes_max / 4;
         let excess = self.removed.len().saturating_sub(if is_short { 0 } else { REMOVED_APPS_MAX });
         let oldest = self.removed.iter().take(excess).filter(|(_, id)| !is_in_use(id));
@@ -227,7 +231,8 @@ impl Catalog {
         history
     }
 
-    /// Drops the versions of the enclosing groups that would lack `app`, whose history now begins at `known_since`.
+    /// Drops the versions of the enclosing groups that would lack `app`, whose history now begins
+    /// at `known_since`.
     fn drop_group_versions(&mut self, app: &PathId, known_since: Timestamp, store: &mut Store) {
         for id in app.ancestors() {
             if let Some(group) = self.groups.get_mut(&id)
@@ -254,7 +259,8 @@ pub(crate) fn within<'a, T>(
     map.range(group.clone()..).map_while(move |(id, value)| id.is_within(&group).then_some(value))
 }
 
-/// Resolves the versions that records refer to, so that the records share one copy of each definition.
+/// Resolves the versions that records refer to, so that the records share one copy of each
+/// definition.
 pub(crate) struct VersionCache<'a> {
     catalog: &'a Catalog,
     apps: BTreeMap<(Timestamp, PathId), Option<Arc<App>>>,

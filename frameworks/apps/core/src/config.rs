@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use mezzo_apps_model::routing::RouterSettings;
 
-/// Settings of a [`Scheduler`](crate::Scheduler). The defaults are Marathon's where it has the setting.
+/// Settings of a [`Scheduler`](crate::Scheduler). The defaults are Marathon's where it has the
+/// setting.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// The scheduler's name, which determines the domains of the apps' DNS names.
@@ -18,39 +19,46 @@ pub struct Config {
     pub principal: Option<String>,
     /// True if the master may evict tasks for waiting instances.
     pub preempt: bool,
-    /// True if no task starts and no deployment advances, so that an administrator can remove an app.
+    /// True if no task starts and no deployment advances, so that an administrator can remove an
+    /// app.
     pub no_launches: bool,
     /// The master's description of its full disk, if that is the reason for `no_launches`.
     pub disk_shortage: Option<String>,
     /// Range from which service ports are assigned.
     pub service_ports: RangeInclusive<u16>,
-    /// The group of marathon-lb whose labels become routes. `None` keeps the stored group, and an empty name ends it.
+    /// The group of marathon-lb whose labels become routes. `None` keeps the stored group, and an
+    /// empty name ends it.
     pub haproxy_group: Option<String>,
     /// The routers' settings until an administrator changes them.
     pub default_router_settings: RouterSettings,
-    /// Maximum number of running deployments. Beyond it, a tenant still gets an equal share of this number.
+    /// Maximum number of running deployments. Beyond it, a tenant still gets an equal share of this
+    /// number.
     pub deployments_max: usize,
-    /// Maximum number of versions of each app and group. Versions that are in use are kept in addition.
+    /// Maximum number of versions of each app and group. Versions that are in use are kept in
+    /// addition.
     pub versions_max: usize,
     /// Time after which a task that does not run yet is replaced.
     pub launch_timeout: Duration,
     /// Time before an agent's maintenance window from which the agent gets no new instances.
     pub maintenance_lead: Duration,
-    /// Size of all records above which apps cannot be created or grow. It must leave room in the masters' store for
-    /// the instances that have yet to start. The tenants get [shares](mezzo_toolkit::Shares) of this size.
+    /// Size of all records above which apps cannot be created or grow. It must leave room in the
+    /// masters' store for the instances that have yet to start. The tenants get
+    /// [shares](mezzo_toolkit::Shares) of this size.
     pub stored_bytes_max: usize,
     /// Maximum size of a [`Batch`](crate::Batch). A value has at most half of this size.
     pub batch_bytes_max: usize,
 }
 
 impl Config {
-    /// Returns the size of all records at which new instances, scaling down and rollbacks end too, because they also add
-    /// records. The rest of the masters' store is left for replacing instances and removing apps.
+    /// Returns the size of all records at which new instances, scaling down and rollbacks end too,
+    /// because they also add records. The rest of the masters' store is left for replacing
+    /// instances and removing apps.
     pub(crate) fn stored_bytes_ceiling(&self) -> usize {
         self.stored_bytes_max.saturating_add(self.stored_bytes_max / 10)
     }
 
-    /// Returns the same limit for the records of one tenant. The rest is left for the other tenants.
+    /// Returns the same limit for the records of one tenant. The rest is left for the other
+    /// tenants.
     pub(crate) fn tenant_bytes_ceiling(&self) -> usize {
         self.stored_bytes_max - self.stored_bytes_max / 5
     }

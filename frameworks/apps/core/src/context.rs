@@ -22,7 +22,8 @@ use crate::timers::{Timer, Timers};
 use crate::writers::Writers;
 use crate::{Config, Effect, Event, InstanceId, calls};
 
-/// A new master reports a task only after its agent has registered, which takes from milliseconds to minutes.
+/// A new master reports a task only after its agent has registered, which takes from milliseconds
+/// to minutes.
 const RECONCILIATION_RETRIES: BackoffPolicy = BackoffPolicy {
     initial: Duration::from_millis(250),
     factor: 1.5,
@@ -30,7 +31,8 @@ const RECONCILIATION_RETRIES: BackoffPolicy = BackoffPolicy {
 };
 /// Maximum number of tasks in one RECONCILE, which keeps the call near one megabyte.
 const RECONCILED_MAX: usize = 10_000;
-/// Size of one role's launches in a round, which stay in memory until the round ends. It suffices for 10,000 usual tasks.
+/// Size of one role's launches in a round, which stay in memory until the round ends. It suffices
+/// for 10,000 usual tasks.
 const ROUND_LAUNCH_BYTES_MAX: usize = 16 << 20;
 
 pub(crate) struct Context {
@@ -129,8 +131,8 @@ impl Context {
         self.launch_bytes.fits(&role.to_owned(), 1)
     }
 
-    /// Checks the limits of the storage that apply to shrinking, rollbacks and additional instances. `growth` is the
-    /// tenant's part of `total_growth`.
+    /// Checks the limits of the storage that apply to shrinking, rollbacks and additional
+    /// instances. `growth` is the tenant's part of `total_growth`.
     pub fn check_ceilings(
         &self,
         tenant: &PathId,
@@ -147,7 +149,8 @@ impl Context {
         if wanted > max { Err(Excess::Total { wanted, max }) } else { Ok(()) }
     }
 
-    /// Forgets the calls of the previous subscription. Reconciliation shows which calls are still needed.
+    /// Forgets the calls of the previous subscription. Reconciliation shows which calls are still
+    /// needed.
     pub fn set_subscribed(&mut self, subscribed: bool) {
         self.subscribed = subscribed;
         self.kills = Kills::default();
@@ -158,7 +161,8 @@ impl Context {
         self.set_timer(Timer::Reconciliation, subscribed.then_some(Duration::ZERO));
     }
 
-    /// Restarts a timer, or cancels it if `delay` is `None`. A delay of zero ends within the current input.
+    /// Restarts a timer, or cancels it if `delay` is `None`. A delay of zero ends within the
+    /// current input.
     pub fn set_timer(&mut self, timer: Timer, delay: Option<Duration>) {
         self.timers.set(timer, delay.map(|delay| self.now.plus(delay)));
     }
@@ -212,12 +216,14 @@ impl Context {
         deadlines.into_iter().flatten().min()
     }
 
-    /// Returns whether `app` is on the cluster network. While that is off, its names can mean only a CNI network.
+    /// Returns whether `app` is on the cluster network. While that is off, its names can mean only
+    /// a CNI network.
     pub fn uses_network(&self, app: &App) -> bool {
         self.network.is_some() && app.joins_cluster()
     }
 
-    /// Returns the writes first, then the endpoints, so that both precede the launches and kills that depend on them.
+    /// Returns the writes first, then the endpoints, so that both precede the launches and kills
+    /// that depend on them.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         if let Some(batch) = self.store.poll_batch() {
             return Some(Effect::Persist(batch));
@@ -235,7 +241,8 @@ impl Context {
         if std::mem::take(&mut self.needs_quotas) && self.subscribed {
             return Some(Effect::ReadQuotas);
         }
-        // The master may preempt again as soon as an offer is used, so a demand must end before its launch.
+        // The master may preempt again as soon as an offer is used, so a demand must end before its
+        // launch.
         if let Some(demands) = self.roles.poll_demands(self.now) {
             return Some(demands);
         }

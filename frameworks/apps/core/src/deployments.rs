@@ -136,7 +136,8 @@ impl Deployments {
         self.advance(plan.id, 0, cx)
     }
 
-    /// Records that an app has reached its definition. Returns the app's deployment if its next step begins.
+    /// Records that an app has reached its definition. Returns the app's deployment if its next
+    /// step begins.
     pub fn complete(&mut self, app: &PathId, cx: &mut Context) -> Option<&Deployment> {
         let id = *self.locks.get(app)?;
         let deployment = self.running.get_mut(&id)?;

@@ -14,11 +14,14 @@ use serde::{Deserialize, Serialize};
 use crate::InstanceId;
 use crate::store::{Snapshot, Store, Table};
 
-/// Time after a restore in which agents are expected to return; the masters' `--agent-reregister-timeout`.
+/// Time after a restore in which agents are expected to return; the masters'
+/// `--agent-reregister-timeout`.
 const RECOVERY_TIME: Duration = Duration::from_secs(600);
-/// Time in which the agents that are newer than the backup reconnect. The masters do not know that they are missing.
+/// Time in which the agents that are newer than the backup reconnect. The masters do not know that
+/// they are missing.
 const RECONNECT_TIME: Duration = Duration::from_secs(30);
-/// Number of bytes at the end of a UUID that show that its instance was created after the last restore.
+/// Number of bytes at the end of a UUID that show that its instance was created after the last
+/// restore.
 const MARKER_BYTES: usize = 4;
 
 /// The last restore of the masters.
@@ -69,7 +72,8 @@ pub(crate) struct Location {
 pub(crate) struct Holds {
     by_app: BTreeMap<PathId, Hold>,
     recovery: Option<Recovery>,
-    /// The last incarnation of each instance from before the restore that was given up with its agent since then.
+    /// The last incarnation of each instance from before the restore that was given up with its
+    /// agent since then.
     abandoned: BTreeMap<InstanceId, u64>,
     /// True if the master has reported that it waits for no agent.
     has_all_agents: bool,
@@ -101,12 +105,14 @@ impl Holds {
         self.has_all_agents = has_all_agents;
     }
 
-    /// Returns whether an agent that has not returned since the restore may still bring unknown volumes.
+    /// Returns whether an agent that has not returned since the restore may still bring unknown
+    /// volumes.
     pub fn awaits_agents(&self, time: Timestamp) -> bool {
         self.is_recovering(time) && (!self.has_all_agents || self.has_just_begun(time))
     }
 
-    /// Returns whether the restore is so recent that even healthy agents may not have reconnected yet.
+    /// Returns whether the restore is so recent that even healthy agents may not have reconnected
+    /// yet.
     pub fn has_just_begun(&self, time: Timestamp) -> bool {
         self.restored_at().is_some_and(|start| (start..start.plus(RECONNECT_TIME)).contains(&time))
     }
@@ -115,7 +121,8 @@ impl Holds {
         self.recovery.as_ref().map(|recovery| recovery.started_at)
     }
 
-    /// Remembers a task that the scheduler gives up with its agent, so that the task is no stray if the agent returns.
+    /// Remembers a task that the scheduler gives up with its agent, so that the task is no stray if
+    /// the agent returns.
     pub fn abandon(&mut self, id: &InstanceId, incarnation: u64, store: &mut Store) {
         if self.may_lack(id) && !self.contains(&id.app) {
             self.abandoned.insert(id.clone(), incarnation);
@@ -127,7 +134,8 @@ impl Holds {
         self.abandoned.get(id).copied()
     }
 
-    /// Marks the UUID of a new instance. If that instance is unknown later, the scheduler has given it up itself.
+    /// Marks the UUID of a new instance. If that instance is unknown later, the scheduler has given
+    /// it up itself.
     pub fn mark(&self, mut uuid: Uuid16) -> Uuid16 {
         if let Some(recovery) = &self.recovery {
             uuid.0[16 - MARKER_BYTES..].copy_from_slice(&recovery.marker);
@@ -135,7 +143,8 @@ impl Holds {
         uuid
     }
 
-    /// Returns whether the records may lack an instance, or its latest task, that a user still needs.
+    /// Returns whether the records may lack an instance, or its latest task, that a user still
+    /// needs.
     pub fn may_lack(&self, id: &InstanceId) -> bool {
         let predates_restore = |recovery: &Recovery| !id.uuid.0.ends_with(&recovery.marker);
         self.recovery.as_ref().is_some_and(predates_restore)
@@ -154,7 +163,8 @@ impl Holds {
         self.by_app.iter()
     }
 
-    /// Returns the hold of an app, and begins it if necessary. [`release`](Self::release) ends a hold without reasons.
+    /// Returns the hold of an app, and begins it if necessary. [`release`](Self::release) ends a
+    /// hold without reasons.
     pub fn entry(&mut self, app: &PathId) -> &mut Hold {
         self.by_app.entry(app.clone()).or_default()
     }

@@ -43,7 +43,8 @@ pub struct Instance {
     pub(crate) precedence: u64,
     /// True if the previous task has crashed with a version that is known to work. Not stored.
     pub(crate) follows_failure: bool,
-    /// True if the task was found running, so that its configuration is unknown, and `app` is only a guess.
+    /// True if the task was found running, so that its configuration is unknown, and `app` is only
+    /// a guess.
     pub(crate) is_foreign: bool,
     /// The resources with which a foreign task was found, without its volumes.
     pub(crate) found_size: Option<PodResources>,
@@ -84,7 +85,8 @@ impl Goal {
     }
 }
 
-/// The knowledge about a resident instance's volumes, which are created in the same ACCEPT as its first task.
+/// The knowledge about a resident instance's volumes, which are created in the same ACCEPT as its
+/// first task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum VolumeState {
     /// The ACCEPT may have been lost.
@@ -130,7 +132,8 @@ pub(crate) enum Phase {
 }
 
 impl Instance {
-    /// Returns the id of the latest task. In a pod, that is the task that best explains the instance's state.
+    /// Returns the id of the latest task. In a pod, that is the task that best explains the
+    /// instance's state.
     pub fn task_id(&self) -> TaskId {
         self.id.task_id(self.task.main_container().map(|main| &*main.name), self.task.incarnation)
     }
@@ -140,7 +143,8 @@ impl Instance {
         self.id.task_id(Some(&container.name), self.task.incarnation)
     }
 
-    /// Returns the tasks that determine the instance's state: the latest task, or the live tasks of a pod.
+    /// Returns the tasks that determine the instance's state: the latest task, or the live tasks of
+    /// a pod.
     pub(crate) fn task_ids(&self) -> Vec<TaskId> {
         let live = Vec::from_iter(self.task.live_containers().map(|live| self.container_id(live)));
         if live.is_empty() { vec![self.task_id()] } else { live }
@@ -157,8 +161,9 @@ impl Instance {
         self.task.was_routed = was_routed && self.is_unreachable();
     }
 
-    /// Applies the master's view of the agent. A new master has no suspicion yet, and an unreachable agent has no
-    /// suspicion any more. The instance therefore stays suspect until the master has reported a reachable task.
+    /// Applies the master's view of the agent. A new master has no suspicion yet, and an
+    /// unreachable agent has no suspicion any more. The instance therefore stays suspect until the
+    /// master has reported a reachable task.
     pub(crate) fn set_suspicion(&mut self, reported: Option<Suspicion>) {
         match (&mut self.suspicion, reported) {
             (Some(known), Some(reported)) => known.spares_allowed = reported.spares_allowed,
@@ -173,8 +178,8 @@ impl Instance {
         self.phase() >= Phase::Ready
     }
 
-    /// Returns whether the instance should receive requests: it is ready, or was ready when its agent fell silent.
-    /// Routers may reach a machine that the masters cannot reach.
+    /// Returns whether the instance should receive requests: it is ready, or was ready when its
+    /// agent fell silent. Routers may reach a machine that the masters cannot reach.
     pub fn is_routed(&self) -> bool {
         match self.reported_phase() {
             Phase::Inactive | Phase::Unreachable => self.task.was_routed,
@@ -192,7 +197,8 @@ impl Instance {
         self.is_spare
     }
 
-    /// Returns the time of a silent agent's last answer or, if that is unknown, the time when it became unreachable.
+    /// Returns the time of a silent agent's last answer or, if that is unknown, the time when it
+    /// became unreachable.
     pub(crate) fn silent_since(&self) -> Option<Timestamp> {
         match self.suspicion {
             Some(known) => Some(Timestamp::from_unix_ms(known.silent_since_unix_ns / 1_000_000)),
@@ -204,7 +210,8 @@ impl Instance {
         self.task.state == TaskState::TaskUnreachable
     }
 
-    /// Returns whether the instance is unreachable, and may be replaced although its task could still run.
+    /// Returns whether the instance is unreachable, and may be replaced although its task could
+    /// still run.
     pub(crate) fn may_be_given_up(&self) -> bool {
         let always_waits = self.app.unreachable_strategy == UnreachableStrategy::Disabled;
         self.is_unreachable()
@@ -215,18 +222,21 @@ impl Instance {
             })
     }
 
-    /// Returns whether the instance is unreachable, and no `expungeAfterSeconds` decides when it is given up.
+    /// Returns whether the instance is unreachable, and no `expungeAfterSeconds` decides when it is
+    /// given up.
     pub(crate) fn is_retained(&self) -> bool {
         self.phase() == Phase::Inactive
             && self.app.unreachable_strategy == UnreachableStrategy::default()
     }
 
-    /// Returns whether the instance must stop, but its agent is suspect and cannot receive the kill.
+    /// Returns whether the instance must stop, but its agent is suspect and cannot receive the
+    /// kill.
     pub(crate) fn awaits_kill(&self) -> bool {
         self.is_suspect() && self.phase() == Phase::Stopping
     }
 
-    /// Returns whether a deployment may end while the instance awaits its kill. The user of a singleton relies on its end.
+    /// Returns whether a deployment may end while the instance awaits its kill. The user of a
+    /// singleton relies on its end.
     pub(crate) fn may_stop_later(&self) -> bool {
         self.awaits_kill() && !self.is_resident() && !self.app.is_singleton()
     }
@@ -268,8 +278,8 @@ impl Instance {
         }
     }
 
-    /// Returns whether the task has worked, and now fails its health check or is unreachable. The agent's retries and the
-    /// app's `unreachableStrategy` decide when such a task is lost.
+    /// Returns whether the task has worked, and now fails its health check or is unreachable. The
+    /// agent's retries and the app's `unreachableStrategy` decide when such a task is lost.
     pub(crate) fn may_recover(&self) -> bool {
         let task = &self.task;
         match self.phase() {

@@ -9,8 +9,8 @@ use mezzo_types::{AgentId, FrameworkId, OfferId};
 
 use crate::{DeploymentId, Event, InstanceId, Quotas, RequestLoad, Usage};
 
-/// An event of the subscription. The framework needs the capabilities `PARTITION_AWARE`, `MULTI_ROLE`,
-/// `TASK_KILLING_STATE`, `RESERVATION_REFINEMENT` and `AGENT_CONDITIONS`.
+/// An event of the subscription. The framework needs the capabilities `PARTITION_AWARE`,
+/// `MULTI_ROLE`, `TASK_KILLING_STATE`, `RESERVATION_REFINEMENT` and `AGENT_CONDITIONS`.
 #[derive(Clone, Debug)]
 pub enum Input {
     Subscribed {
@@ -35,14 +35,16 @@ pub enum Input {
     Requests(PathId, RequestLoad),
     /// The answer to [`Effect::ReadUsage`], without the agents that did not answer.
     Usage(Usage),
-    /// A router holds a request for the app. This starts one instance of a sleeping app, and changes no other app.
+    /// A router holds a request for the app. This starts one instance of a sleeping app, and
+    /// changes no other app.
     Wake(PathId),
 }
 
 /// A request that changes definitions; see [`Scheduler::plan`](crate::Scheduler::plan).
 #[derive(Clone, Debug)]
 pub enum Change {
-    /// Creates or replaces apps and groups. The volumes of the apps that a group no longer lists are kept.
+    /// Creates or replaces apps and groups. The volumes of the apps that a group no longer lists
+    /// are kept.
     Define(Definitions),
     /// Removes an app, and destroys its persistent volumes.
     RemoveApp(PathId),
@@ -52,11 +54,14 @@ pub enum Change {
     Restart(Vec<PathId>),
     /// Multiplies the instances of each app in a group, and rounds up.
     ScaleGroup(PathId, f64),
-    /// Returns to the apps of an earlier version of a group. The settings of groups stay as they are.
+    /// Returns to the apps of an earlier version of a group. The settings of groups stay as they
+    /// are.
     RevertGroup(PathId, Timestamp),
-    /// Cancels a deployment, and restores the apps that it changed. The volumes of the apps that it created are kept.
+    /// Cancels a deployment, and restores the apps that it changed. The volumes of the apps that it
+    /// created are kept.
     RollBack(DeploymentId),
-    /// Returns one app to a version, or else to the last other configuration that worked. The number of instances stays.
+    /// Returns one app to a version, or else to the last other configuration that worked. The
+    /// number of instances stays.
     RollBackApp(PathId, Option<Timestamp>),
     /// Stops instances, and scales their apps down accordingly.
     KillAndScale(Vec<InstanceId>),
@@ -65,7 +70,8 @@ pub enum Change {
 /// A request that changes no definition.
 #[derive(Clone, Debug)]
 pub enum Command {
-    /// Ends a deployment without a rollback. Its apps keep approaching their definitions, without order or deadline.
+    /// Ends a deployment without a rollback. Its apps keep approaching their definitions, without
+    /// order or deadline.
     Cancel(DeploymentId),
     /// Stops instances, which are then replaced. `wipe` also destroys their persistent volumes.
     Kill { instances: Vec<InstanceId>, wipe: bool },
@@ -85,41 +91,49 @@ pub enum Command {
     StartRun(PathId),
     /// Stops the active runs of a job.
     StopRuns(PathId),
-    /// Lets only a role and its sub-roles add routes in a domain and its subdomains. Existing routes stay.
+    /// Lets only a role and its sub-roles add routes in a domain and its subdomains. Existing
+    /// routes stay.
     AssignDomain { name: String, role: String },
     /// Ends the assignment of a domain.
     ReleaseDomain(String),
-    /// Replaces the routers' settings. TCP routes on other ports stay in their definitions, but are no longer published.
+    /// Replaces the routers' settings. TCP routes on other ports stay in their definitions, but are
+    /// no longer published.
     ConfigureRouters(RouterSettings),
 }
 
-/// Keys with their new values, or with `None` to delete them. If a key occurs twice, its last entry counts.
+/// Keys with their new values, or with `None` to delete them. If a key occurs twice, its last entry
+/// counts.
 pub type Batch = Vec<(String, Option<Vec<u8>>)>;
 
-/// I/O for the shell. The shell carries out the effects in order, and finishes each `Persist` before it continues.
-/// It answers requests after the last `Persist` of their round.
+/// I/O for the shell. The shell carries out the effects in order, and finishes each `Persist`
+/// before it continues. It answers requests after the last `Persist` of their round.
 #[derive(Clone, Debug)]
 pub enum Effect {
-    /// Writes the batch atomically. If that is impossible, the shell must restore a new scheduler from the store.
+    /// Writes the batch atomically. If that is impossible, the shell must restore a new scheduler
+    /// from the store.
     Persist(Batch),
-    /// Sends a call, which lacks the framework id. The scheduler recovers from lost calls by itself.
+    /// Sends a call, which lacks the framework id. The scheduler recovers from lost calls by
+    /// itself.
     Call(v1::scheduler::Call),
     /// Sends UPDATE_FRAMEWORK.
     Roles { roles: Vec<String>, suppressed: Vec<String> },
-    /// Updates DNS and the router: the app's definition or its [routed](crate::Instance::is_routed) instances changed, or an
-    /// instance changed its health or its suspicion, started on the cluster network, began to stop or was given up.
+    /// Updates DNS and the router: the app's definition or its [routed](crate::Instance::is_routed)
+    /// instances changed, or an instance changed its health or its suspicion, started on the
+    /// cluster network, began to stop or was given up.
     EndpointsChanged(PathId),
-    /// Like `EndpointsChanged`, if the only change is that tasks have ended. The master drops ended tasks from DNS by itself,
-    /// so the update of DNS may wait.
+    /// Like `EndpointsChanged`, if the only change is that tasks have ended. The master drops ended
+    /// tasks from DNS by itself, so the update of DNS may wait.
     EndpointsEnded(PathId),
-    /// Asks the master for its state, which describes the tasks and volumes that the records lack. The scheduler asks again
-    /// if no [`Input::Inventory`] follows.
+    /// Asks the master for its state, which describes the tasks and volumes that the records lack.
+    /// The scheduler asks again if no [`Input::Inventory`] follows.
     TakeInventory,
-    /// Asks the master for the quota limits and their usage. The scheduler asks again if no [`Input::Quotas`] follows.
+    /// Asks the master for the quota limits and their usage. The scheduler asks again if no
+    /// [`Input::Quotas`] follows.
     ReadQuotas,
     /// Asks for the routers' view of an autoscaled app that is awake.
     ReadRequests(PathId),
-    /// Asks agents for the counters of their tasks. The answer may follow in a later round, or never.
+    /// Asks agents for the counters of their tasks. The answer may follow in a later round, or
+    /// never.
     ReadUsage(BTreeSet<AgentId>),
     /// Informs the subscribers of the event stream.
     Event(Event),

@@ -14,7 +14,8 @@ use crate::instance::VolumeState;
 use crate::store::{Snapshot, Store, Table};
 use crate::{Goal, Instance, InstanceId, Task};
 
-/// The reservation of a former instance. It refers to no definition, so it outlasts the history of its app.
+/// The reservation of a former instance. It refers to no definition, so it outlasts the history of
+/// its app.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Kept {
     pub instance: InstanceId,

@@ -37,7 +37,8 @@ impl Kills {
         self.in_flight.front().map(|(deadline, _)| *deadline)
     }
 
-    /// Returns the next task to send a kill for. Retries go last, so a silent agent cannot block other kills for ever.
+    /// Returns the next task to send a kill for. Retries go last, so a silent agent cannot block
+    /// other kills for ever.
     pub fn poll(&mut self, now: Now) -> Option<TaskId> {
         while let Some((_, task)) = self.in_flight.pop_front_if(|(due, _)| now.reached(*due)) {
             self.waiting.push_back(task);

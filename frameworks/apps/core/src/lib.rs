@@ -1,7 +1,8 @@
 //! The app scheduler as a state machine without I/O. `docs/internals/apps.md` explains the design.
 //!
-//! The shell [restores](Scheduler::restore) a [`Scheduler`] from the stored records, passes it [`Input`]s, [`Change`]s
-//! and [`Command`]s, and carries out its [`Effect`]s. The scheduler connects these parts:
+//! The shell [restores](Scheduler::restore) a [`Scheduler`] from the stored records, passes it
+//! [`Input`]s, [`Change`]s and [`Command`]s, and carries out its [`Effect`]s. The scheduler
+//! connects these parts:
 //!
 //! | Part | State |
 //! |---|---|

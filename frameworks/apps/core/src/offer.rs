@@ -10,14 +10,17 @@ use mezzo_types::{FrameworkId, Scalar};
 use crate::context::Context;
 use crate::{InstanceId, calls};
 
-/// Limits that keep an ACCEPT within the master's limits. The rest of a full offer is offered again at once.
+/// Limits that keep an ACCEPT within the master's limits. The rest of a full offer is offered again
+/// at once.
 const LAUNCHES_MAX: usize = 1000;
 const LAUNCH_BYTES_MAX: usize = 2 << 20;
 const RESERVATIONS_MAX: usize = 16;
-/// Time for which the master keeps back resources that no app can use. Any new need revives the offers.
+/// Time for which the master keeps back resources that no app can use. Any new need revives the
+/// offers.
 const REFUSAL: Duration = Duration::from_secs(30);
-/// The same time after a change of a reservation, which a later offer must confirm. A change that fails is then not
-/// repeated in a tight loop. Also applies to an offer for whose launches the round had no room.
+/// The same time after a change of a reservation, which a later offer must confirm. A change that
+/// fails is then not repeated in a tight loop. Also applies to an offer for whose launches the
+/// round had no room.
 const REFUSAL_AFTER_CHANGE: Duration = Duration::from_secs(1);
 
 pub(crate) struct Offer {
@@ -120,7 +123,8 @@ impl Offer {
         Ok(allocation)
     }
 
-    /// Takes the reservation of an instance, enlarged to `demand`. Returns `None` if a volume must grow first.
+    /// Takes the reservation of an instance, enlarged to `demand`. Returns `None` if a volume must
+    /// grow first.
     pub fn take_grown(
         &mut self,
         demand: &Demand,
@@ -136,7 +140,8 @@ impl Offer {
         Ok(allocation)
     }
 
-    /// Adds `extra` to the reservation of a running instance. Returns true if the offer shows that this is done.
+    /// Adds `extra` to the reservation of a running instance. Returns true if the offer shows that
+    /// this is done.
     pub fn reserve_more(
         &mut self,
         extra: &Demand,

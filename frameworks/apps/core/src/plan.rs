@@ -58,7 +58,8 @@ pub struct Plan {
     pub(crate) secret_rules: Vec<(Arc<App>, SecretRule)>,
     /// The deployment that this plan rolls back.
     pub(crate) reverts: Option<DeploymentId>,
-    /// True if a user has asked to delete the removed apps with their data. Otherwise their volumes are kept.
+    /// True if a user has asked to delete the removed apps with their data. Otherwise their volumes
+    /// are kept.
     pub(crate) destroys_volumes: bool,
     /// The instances that the user has chosen for scaling down.
     pub(crate) victims: Vec<InstanceId>,
@@ -69,7 +70,8 @@ pub struct Plan {
 pub struct Transition {
     pub old: Option<Arc<App>>,
     pub new: Option<Arc<App>>,
-    /// The last definition that worked. It differs from `old` if the deployment of `old` did not succeed.
+    /// The last definition that worked. It differs from `old` if the deployment of `old` did not
+    /// succeed.
     pub(crate) stable: Option<Arc<App>>,
     /// In a rollback, the version to which `new` returns.
     pub(crate) restores: Option<Timestamp>,
@@ -112,7 +114,8 @@ impl ActionKind {
 }
 
 impl Plan {
-    /// Returns a plan that changes no definition, and only follows the instances of `app` on their way to it.
+    /// Returns a plan that changes no definition, and only follows the instances of `app` on their
+    /// way to it.
     pub(crate) fn follow(app: &Arc<App>, version: Timestamp) -> Plan {
         let old = Some(app.clone());
         let new = Some(app.clone());
@@ -141,7 +144,8 @@ impl Transition {
     }
 }
 
-/// The stored form of a [`Plan`]. Removals begin with the plan, so the instances store the fate of their volumes.
+/// The stored form of a [`Plan`]. Removals begin with the plan, so the instances store the fate of
+/// their volumes.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct PlanRecord {
     id: DeploymentId,
@@ -163,7 +167,8 @@ impl PlanRecord {
         PlanRecord { id, version, apps, groups, steps, reverts, restores }
     }
 
-    /// Leaves out the apps whose versions are unreadable. They are held, and the other apps continue.
+    /// Leaves out the apps whose versions are unreadable. They are held, and the other apps
+    /// continue.
     pub fn restore(self, cache: &mut VersionCache) -> Plan {
         let PlanRecord { id, version, apps, groups, steps, reverts, restores } = self;
         let mut plan = Plan { id, version, groups, steps, reverts, ..Plan::default() };

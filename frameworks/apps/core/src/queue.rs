@@ -14,7 +14,8 @@ use crate::quota::FIRST_CHECK_DELAY;
 use crate::roles::Roles;
 use crate::timers::Timer;
 
-/// Number of unused offers that are kept for each app. Offers are large, and only serve as examples.
+/// Number of unused offers that are kept for each app. Offers are large, and only serve as
+/// examples.
 const UNUSED_OFFERS_MAX: usize = 10;
 
 /// An app with instances to launch.
@@ -87,19 +88,23 @@ impl OfferStatistics {
 /// The instances that an app wants to launch next.
 pub(crate) struct Need {
     pub app: Arc<App>,
-    /// Number of instances. It is 0 for an app that only watches for new agents, or adjusts its reservations.
+    /// Number of instances. It is 0 for an app that only watches for new agents, or adjusts its
+    /// reservations.
     pub count: u32,
     /// Number of the app's tasks. When it falls, constraints may allow an agent that they excluded.
     pub tasks: u32,
     pub is_delayed: bool,
-    /// True if a drain could stop the next instance, should the quota have no room for its replacement.
+    /// True if a drain could stop the next instance, should the quota have no room for its
+    /// replacement.
     pub is_ready_to_move: bool,
-    /// True if the app has stopped an instance to make room in its quota. Other apps must not take that room.
+    /// True if the app has stopped an instance to make room in its quota. Other apps must not take
+    /// that room.
     pub has_priority: bool,
 }
 
 impl Need {
-    /// Returns whether the need differs from `old` in a way that calls for a new check of the quota.
+    /// Returns whether the need differs from `old` in a way that calls for a new check of the
+    /// quota.
     fn differs_from(&self, old: &Need) -> bool {
         let state = |need: &Need| {
             (need.app.version, need.count, need.tasks, need.is_delayed, need.is_ready_to_move)

@@ -1,4 +1,5 @@
-//! Quota limits, which keep offers away from a role. Offers do not reveal a limit, so the scheduler asks the master.
+//! Quota limits, which keep offers away from a role. Offers do not reveal a limit, so the scheduler
+//! asks the master.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,7 +9,8 @@ use mezzo_types::{Quantities, ResourceName, Scalar, role_and_ancestors};
 
 /// Time from a change of an app's need to the next check. Most instances have started by then.
 pub(crate) const FIRST_CHECK_DELAY: Duration = Duration::from_secs(1);
-/// Interval of the checks while an app waits. The master does not tell frameworks when a quota changes.
+/// Interval of the checks while an app waits. The master does not tell frameworks when a quota
+/// changes.
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The limits of a role and its sub-roles, and the amounts that count against them.
@@ -34,7 +36,8 @@ pub(crate) struct Shortage {
 }
 
 impl Shortage {
-    /// Returns the first limit of `role` or its ancestors that `needed` would exceed, after `freed` has been released.
+    /// Returns the first limit of `role` or its ancestors that `needed` would exceed, after `freed`
+    /// has been released.
     pub fn find(
         quotas: &Quotas,
         role: &str,

@@ -1,7 +1,7 @@
 //! Reservations and volumes that must be destroyed when they are offered.
 //!
-//! Marathon destroys every volume whose instance it does not know. This scheduler needs a stored request, so restoring
-//! the masters from an older backup deletes no data.
+//! Marathon destroys every volume whose instance it does not know. This scheduler needs a stored
+//! request, so restoring the masters from an older backup deletes no data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,8 +17,8 @@ use crate::store::{Snapshot, Store, Table};
 
 /// Maximum number of requests. Requests for agents that never return would otherwise accumulate.
 const RELEASES_MAX: usize = 100_000;
-/// A reservation counts as destroyed when its agent's offers have lacked it for this time. A single offer proves
-/// nothing, because a task or another offer may still hold the reservation.
+/// A reservation counts as destroyed when its agent's offers have lacked it for this time. A single
+/// offer proves nothing, because a task or another offer may still hold the reservation.
 const ABSENCE: Duration = Duration::from_secs(600);
 
 #[derive(Serialize, Deserialize)]
@@ -63,7 +63,8 @@ impl Releases {
         self.by_instance.contains_key(instance)
     }
 
-    /// Forgets the completed requests. `owners` are the instances that have reservations in the offer.
+    /// Forgets the completed requests. `owners` are the instances that have reservations in the
+    /// offer.
     pub fn observe(
         &mut self,
         now: Now,
@@ -76,7 +77,8 @@ impl Releases {
         for owner in owners {
             let Some(release) = self.by_instance.get_mut(owner) else { continue };
             release.absent_since_ns = None;
-            // An agent that leaves the cluster and joins again keeps its reservations, but gets a new id.
+            // An agent that leaves the cluster and joins again keeps its reservations, but gets a
+            // new id.
             if release.agent != agent.as_str() {
                 let old = std::mem::replace(&mut release.agent, agent.to_string());
                 store.put(Table::Releases, owner, release);

@@ -1,7 +1,8 @@
 //! Notices the end of an outage.
 //!
-//! Agents that were cut off together need different times to connect again. The first agent to return must not get the
-//! instances of all other agents, so its return starts a wait in which no unreachable instance is replaced.
+//! Agents that were cut off together need different times to connect again. The first agent to
+//! return must not get the instances of all other agents, so its return starts a wait in which no
+//! unreachable instance is replaced.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,15 +13,16 @@ use mezzo_types::{AgentId, Now};
 const WAIT: Duration = Duration::from_secs(20);
 /// Minimum time between two waits, so that agents that come and go cannot prevent all replacements.
 const WAIT_GAP: Duration = Duration::from_secs(5);
-/// Maximum number of missing agents, because agents that have left for good stay missing. It covers the largest tested
-/// cluster.
+/// Maximum number of missing agents, because agents that have left for good stay missing. It covers
+/// the largest tested cluster.
 const MISSING_MAX: usize = 50_000;
 
 #[derive(Default)]
 pub(crate) struct Returns {
     /// The agents whose next sign of life is a return, until a monotonic time.
     missing: BTreeMap<AgentId, u64>,
-    /// True until the first sign of life in a subscription. The scheduler may have missed the loss of that agent.
+    /// True until the first sign of life in a subscription. The scheduler may have missed the loss
+    /// of that agent.
     is_uninformed: bool,
     wait_start_ns: Option<u64>,
 }

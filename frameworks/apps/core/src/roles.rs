@@ -10,7 +10,8 @@ use mezzo_types::Now;
 
 use crate::{Effect, calls};
 
-/// Suppresses each role while nothing waits for its offers. A round ends with at most one SUPPRESS and one REVIVE.
+/// Suppresses each role while nothing waits for its offers. A round ends with at most one SUPPRESS
+/// and one REVIVE.
 #[derive(Default)]
 pub(crate) struct Roles {
     /// Number of apps and releases that wait for offers, by role.
@@ -35,7 +36,8 @@ impl Roles {
         }
     }
 
-    /// Returns the next changed list of demands. The list of a new role follows the update that adds the role.
+    /// Returns the next changed list of demands. The list of a new role follows the update that
+    /// adds the role.
     pub fn poll_demands(&mut self, now: Now) -> Option<Effect> {
         while let Some(call) = self.demands.poll_call(now) {
             if call.demand.as_ref().is_some_and(|list| self.subscribed.contains(&list.role)) {
@@ -62,7 +64,8 @@ impl Roles {
         self.changed.extend(self.waiting.keys().cloned());
     }
 
-    /// Returns the pending REVIVE ahead of [`flush`](Self::flush), for the roles that the framework already has.
+    /// Returns the pending REVIVE ahead of [`flush`](Self::flush), for the roles that the framework
+    /// already has.
     pub fn take_revive(&mut self) -> Option<Call> {
         let is_due =
             |role: &String| self.waiting.contains_key(role) && self.subscribed.contains(role);
@@ -81,7 +84,8 @@ impl Roles {
             take(&mut self.changed).into_iter().partition(|role| self.waiting.contains_key(role));
         if self.subscribed.is_empty() || revived.iter().any(|role| !self.subscribed.contains(role))
         {
-            // Dropping the idle roles keeps the list short. Tasks keep running when their role is dropped.
+            // Dropping the idle roles keeps the list short. Tasks keep running when their role is
+            // dropped.
             self.subscribed = self.waiting.keys().cloned().collect();
             self.subscribed.insert(default_role.to_owned());
             effects.push_back(self.update());

@@ -46,29 +46,33 @@ const RECONCILIATION_INTERVAL: Duration = Duration::from_secs(600);
 const RECOVERY_INTERVAL: Duration = Duration::from_secs(15);
 /// The same interval in the first seconds after a restore, when most agents return.
 const EARLY_INTERVAL: Duration = Duration::from_secs(2);
-/// Time from the first sign that an agent has returned until the search for its unknown tasks. Agents share a search.
+/// Time from the first sign that an agent has returned until the search for its unknown tasks.
+/// Agents share a search.
 const RETURN_DELAY: Duration = Duration::from_secs(1);
 
 /// The state of the leading scheduler.
 pub struct Scheduler {
-    /// The framework's first id and its current id, which differ after a teardown. Reservations carry the first id, so
-    /// resident instances still find their volumes.
+    /// The framework's first id and its current id, which differ after a teardown. Reservations
+    /// carry the first id, so resident instances still find their volumes.
     framework_ids: Option<[FrameworkId; 2]>,
     catalog: Catalog,
     deployments: Deployments,
     workloads: Workloads,
     queue: Queue,
     measured: Measured,
-    /// Apps whose demands are computed at the end of the round, so that several changes cost one computation.
+    /// Apps whose demands are computed at the end of the round, so that several changes cost one
+    /// computation.
     stale_demands: BTreeSet<PathId>,
     unreadable: Vec<RestoreError>,
     cx: Context,
 }
 
 impl Scheduler {
-    /// Continues from the stored records, which are empty at the first start. `seed` must be random.
+    /// Continues from the stored records, which are empty at the first start. `seed` must be
+    /// random.
     ///
-    /// Holds all apps if the records are `from_backup`, and otherwise the apps that have unreadable records.
+    /// Holds all apps if the records are `from_backup`, and otherwise the apps that have unreadable
+    /// records.
     pub fn restore(
         config: Config,
         now: Now,
@@ -156,7 +160,8 @@ impl Scheduler {
         self.cx.poll_timeout()
     }
 
-    /// Returns the next effect. Take all effects at the end of each round; its changes are then stored atomically.
+    /// Returns the next effect. Take all effects at the end of each round; its changes are then
+    /// stored atomically.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         while let Some(id) = self.cx.changed_instances.pop_first() {
             match self.workloads.instance(&id) {
@@ -312,8 +317,8 @@ impl Scheduler {
             None => None,
         };
         if let Some(key) = status.agent_id.as_ref().map(|agent| (task.clone(), agent.into())) {
-            // These states can follow a lost launch. The master then does not know the task, and will not report by
-            // itself that the agent has returned or left.
+            // These states can follow a lost launch. The master then does not know the task, and
+            // will not report by itself that the agent has returned or left.
             if is_known == Some(true)
                 && matches!(state, TaskState::TaskUnreachable | TaskState::TaskDropped)
             {

@@ -1,7 +1,9 @@
-//! Records in the masters' key-value store. The changes of a round are atomic, regardless of their size.
+//! Records in the masters' key-value store. The changes of a round are atomic, regardless of their
+//! size.
 //!
-//! A large value is split into the parts `KEY`, `KEY#000001` and so on. Changes that exceed one batch use a write-ahead
-//! log: they are written below `staged/`, committed with a single key, and then moved to their own keys.
+//! A large value is split into the parts `KEY`, `KEY#000001` and so on. Changes that exceed one
+//! batch use a write-ahead log: they are written below `staged/`, committed with a single key, and
+//! then moved to their own keys.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Display;
@@ -22,7 +24,8 @@ const ENTRY_BYTES: usize = 256;
 /// Estimated size of the principal and namespace, which the masters put before each key.
 const KEY_PREFIX_BYTES: usize = 64;
 
-/// A kind of record. Values are JSON; give new fields a default, so that older records stay readable.
+/// A kind of record. Values are JSON; give new fields a default, so that older records stay
+/// readable.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Table {
     Framework,
@@ -94,7 +97,8 @@ pub(crate) struct Snapshot {
 }
 
 impl Snapshot {
-    /// Passes the records of a table to `restore`, ordered by name. Sets the records aside that cannot be used.
+    /// Passes the records of a table to `restore`, ordered by name. Sets the records aside that
+    /// cannot be used.
     pub fn load<T: DeserializeOwned>(
         &mut self,
         table: Table,
@@ -276,7 +280,8 @@ impl Store {
     }
 }
 
-/// Returns the tenant of a record that is named after a group, an app, a version of an app, or an instance.
+/// Returns the tenant of a record that is named after a group, an app, a version of an app, or an
+/// instance.
 fn tenant_in_key(key: &str) -> Option<PathId> {
     if let Some(group) = key.strip_prefix(&Table::Groups.key("")) {
         return Some(tenant::of_group(&group.parse().ok()?));

@@ -1,7 +1,8 @@
 //! The tenants among which the scheduler divides its storage, service ports and deployments.
 //!
-//! A tenant is a top-level group. Its name is the only role that its apps can have besides the default role, and it also
-//! covers the records of groups, which have no role. The apps in the root group are one more tenant, `/`.
+//! A tenant is a top-level group. Its name is the only role that its apps can have besides the
+//! default role, and it also covers the records of groups, which have no role. The apps in the root
+//! group are one more tenant, `/`.
 
 use mezzo_apps_model::PathId;
 

@@ -1,5 +1,5 @@
-//! The controller of one app or job. It compares the instances with the definition that is in effect, stops surplus
-//! instances, and reports the missing instances to the launch queue.
+//! The controller of one app or job. It compares the instances with the definition that is in
+//! effect, stops surplus instances, and reports the missing instances to the launch queue.
 
 mod adoption;
 mod demands;
@@ -57,7 +57,8 @@ use crate::timers::{AppTimer, Timer};
 use crate::writers::Writer;
 use crate::{Error, Goal, Instance, RestoreError};
 
-/// Upper bound on `minHealthyTime` outside an update. No old instance is at stake, so only an immediate crash matters.
+/// Upper bound on `minHealthyTime` outside an update. No old instance is at stake, so only an
+/// immediate crash matters.
 const FIRST_HEALTHY_TIME_MAX: Duration = Duration::from_secs(1);
 /// Longest wait for a job's schedule. Timers are monotonic, and the wall clock can jump.
 const SCHEDULE_WAIT_MAX: Duration = Duration::from_secs(60);
@@ -169,7 +170,8 @@ impl Workload {
         self.instances.target().kind
     }
 
-    /// Puts a definition into effect. A rollback, which `restores` an earlier version, skips the canaries.
+    /// Puts a definition into effect. A rollback, which `restores` an earlier version, skips the
+    /// canaries.
     pub fn set_target(&mut self, app: &Arc<App>, restores: Option<Timestamp>, cx: &mut Context) {
         let is_new = std::mem::take(&mut self.record.removed);
         if !is_new && app.version == self.app().version {
@@ -207,7 +209,8 @@ impl Workload {
         self.save(cx);
     }
 
-    /// Stops the instances of an app with one instance per agent that its constraints no longer allow.
+    /// Stops the instances of an app with one instance per agent that its constraints no longer
+    /// allow.
     fn leave_excluded_agents(&mut self, cx: &mut Context) {
         if self.kind() != Kind::PerAgent || cx.holds.contains(self.id()) {
             return;
@@ -363,7 +366,8 @@ impl Workload {
                 }
             }
             AppTimer::ProgressDeadline => {
-                // The new version is not to blame while it waits for a user, a master, an agent, or the end of old tasks.
+                // The new version is not to blame while it waits for a user, a master, an agent, or
+                // the end of old tasks.
                 let is_excused = self.awaits_promotion()
                     || !cx.is_subscribed()
                     || self.awaits_silent_agents()

@@ -14,7 +14,8 @@ use crate::store::{Snapshot, Table};
 use crate::workload::Workload;
 use crate::{Catalog, Deployment, Event, Goal, Instance, InstanceId, Plan};
 
-/// Workloads by app. Mutable access marks a workload as changed, and only changed workloads are examined.
+/// Workloads by app. Mutable access marks a workload as changed, and only changed workloads are
+/// examined.
 #[derive(Default)]
 pub(crate) struct Workloads {
     by_app: BTreeMap<PathId, Box<Workload>>,
@@ -79,7 +80,8 @@ impl Workloads {
         self.by_app.entry(app.id.clone()).or_insert_with(|| Box::new(Workload::new(app)))
     }
 
-    /// Puts the definitions of the deployment's current step into effect. Repeating this has no effect on instances.
+    /// Puts the definitions of the deployment's current step into effect. Repeating this has no
+    /// effect on instances.
     pub fn begin_step(&mut self, deployment: &Deployment, catalog: &Catalog, cx: &mut Context) {
         for id in deployment.pending() {
             self.begin_or_defer(id, deployment.plan(), catalog, cx);

@@ -1,7 +1,7 @@
 //! The instances whose tasks may write to external volumes.
 //!
-//! This is an index of the stored instances, and has no records of its own. A volume therefore cannot stay claimed by a
-//! task that has ended.
+//! This is an index of the stored instances, and has no records of its own. A volume therefore
+//! cannot stay claimed by a task that has ended.
 
 use std::collections::{BTreeMap, BTreeSet};
 

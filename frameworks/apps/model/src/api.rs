@@ -53,7 +53,8 @@ use crate::{App, AppChange, PathId, Timestamp};
 /// The beginning of all paths of this API.
 pub const PREFIX: &str = "/mezzo/v1";
 
-/// A request to create or change apps in one deployment. Apps that it does not name stay as they are.
+/// A request to create or change apps in one deployment. Apps that it does not name stay as they
+/// are.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
@@ -73,7 +74,8 @@ pub struct Apply {
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub remove: BTreeSet<PathId>,
-    /// Secrets that a dry run treats as stored, because the client stores them only if the definition is valid.
+    /// Secrets that a dry run treats as stored, because the client stores them only if the
+    /// definition is valid.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub pending_secrets: BTreeSet<String>,
@@ -93,12 +95,14 @@ pub enum ApplyMode {
     Update,
 }
 
-/// A request to return one app to an earlier configuration. The app keeps its number of instances and its volumes.
+/// A request to return one app to an earlier configuration. The app keeps its number of instances
+/// and its volumes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 pub struct Rollback {
-    /// The version to return to. The default is the last configuration that worked, other than the current one.
+    /// The version to return to. The default is the last configuration that worked, other than the
+    /// current one.
     pub version: Option<Timestamp>,
     /// True to cancel a running deployment that the rollback does not undo.
     pub force: bool,
@@ -106,8 +110,8 @@ pub struct Rollback {
     pub dry_run: bool,
 }
 
-/// A request to replace the instances of apps in one deployment, with the latest versions of their secrets. A job uses
-/// these versions for its later tasks.
+/// A request to replace the instances of apps in one deployment, with the latest versions of their
+/// secrets. A job uses these versions for its later tasks.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
@@ -126,7 +130,8 @@ pub struct SecretUse {
     pub name: String,
     /// `None` if the caller may not view the app.
     pub app: Option<PathId>,
-    /// `None` if each new task gets the latest version, as for a secret that was stored after the deployment.
+    /// `None` if each new task gets the latest version, as for a secret that was stored after the
+    /// deployment.
     pub version: Option<u64>,
     pub kind: SecretUseKind,
 }
@@ -165,7 +170,8 @@ pub struct Adopt {
     pub dry_run: bool,
 }
 
-/// An app or job of which nothing is started or stopped, because its records come from a backup or are unreadable.
+/// An app or job of which nothing is started or stopped, because its records come from a backup or
+/// are unreadable.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Held {
     pub id: PathId,
@@ -179,7 +185,8 @@ pub struct Held {
 pub struct Domain {
     pub name: String,
     pub role: String,
-    /// The routes that other roles had before the assignment. They work until their apps give them up.
+    /// The routes that other roles had before the assignment. They work until their apps give them
+    /// up.
     pub foreign_routes: Vec<ForeignRoute>,
 }
 
@@ -196,7 +203,8 @@ pub struct ForeignRoute {
 #[serde(rename_all = "camelCase")]
 pub struct NetworkStatus {
     pub enabled: bool,
-    /// True if the master has answered that apps without `mezzo.allowFrom` accept only their own role.
+    /// True if the master has answered that apps without `mezzo.allowFrom` accept only their own
+    /// role.
     pub isolate_roles: bool,
     pub names: Vec<NameStatus>,
 }
@@ -275,7 +283,8 @@ pub enum VolumeState {
     Used,
     /// The instance has no task.
     Idle,
-    /// The instance no longer exists. The volume returns to an app with the same id, role and names of volumes.
+    /// The instance no longer exists. The volume returns to an app with the same id, role and names
+    /// of volumes.
     Kept,
 }
 
@@ -293,7 +302,8 @@ pub struct AppStatus {
     #[serde(default)]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub unknown: usize,
-    /// The agents of the unknown instances, longest silence first; at most [`SilentAgent::MAX_LISTED`].
+    /// The agents of the unknown instances, longest silence first; at most
+    /// [`SilentAgent::MAX_LISTED`].
     #[serde(default)]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub silent_agents: Vec<SilentAgent>,
@@ -302,7 +312,8 @@ pub struct AppStatus {
     pub deployment: Option<Deployment>,
     /// One sentence that says why instances are missing, unless they are just starting.
     pub waiting: Option<String>,
-    /// One sentence about the quota limit that slows or blocks the move of instances from a draining agent.
+    /// One sentence about the quota limit that slows or blocks the move of instances from a
+    /// draining agent.
     pub drain_warning: Option<String>,
     /// True if the app has scaled to zero, and a routed request wakes it.
     #[serde(default)]
@@ -381,7 +392,8 @@ pub struct SilentAgent {
 }
 
 impl SilentAgent {
-    /// Maximum number of agents in an [`AppStatus`], which keeps a page of apps small when a rack fails.
+    /// Maximum number of agents in an [`AppStatus`], which keeps a page of apps small when a rack
+    /// fails.
     pub const MAX_LISTED: usize = 3;
 }
 
@@ -397,8 +409,9 @@ pub struct PinnedInstance {
 
 /// A part of the list of apps and jobs, ordered by id.
 ///
-/// The parameters `kind` (`app` or `job`) and `text` (part of the id) filter the list, and `first` skips entries.
-/// With `order=attention`, the apps that lack ready instances come first, and then the latest versions.
+/// The parameters `kind` (`app` or `job`) and `text` (part of the id) filter the list, and `first`
+/// skips entries. With `order=attention`, the apps that lack ready instances come first, and then
+/// the latest versions.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 pub struct AppPage {
@@ -473,7 +486,8 @@ pub struct Deployment {
     pub version: Timestamp,
     pub apps: Vec<PathId>,
     pub state: DeploymentState,
-    /// The reason of a pause or failure, or the quota limit or silent agent that blocks a running deployment.
+    /// The reason of a pause or failure, or the quota limit or silent agent that blocks a running
+    /// deployment.
     pub reason: Option<String>,
     /// Id of the deployment that rolls this deployment back.
     pub rollback_id: Option<String>,

@@ -16,20 +16,22 @@ use crate::{
 /// Names and values that describe an app, a port or a network.
 pub type Labels = BTreeMap<String, String>;
 
-/// Default of `preStop.wait` for apps with routes, VIPs or a name on the cluster network. All routers and agents learn of
-/// the stop, and short requests end, in this time.
+/// Default of `preStop.wait` for apps with routes, VIPs or a name on the cluster network. All
+/// routers and agents learn of the stop, and short requests end, in this time.
 const ROUTED_DRAIN_TIME: Duration = Duration::from_secs(2);
 
 /// The complete definition of an app, with the fields, defaults and field order of Marathon 1.10.
 ///
-/// Read requests with a [`Parser`](crate::Parser), and write responses with [`to_json`](Self::to_json). The serde
-/// implementations are lossless and meant for storage; they do not validate.
+/// Read requests with a [`Parser`](crate::Parser), and write responses with
+/// [`to_json`](Self::to_json). The serde implementations are lossless and meant for storage; they
+/// do not validate.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(default, rename_all = "camelCase")]
 pub struct App {
     pub id: PathId,
-    /// Reservations that the app may use: `*` for unreserved resources, and its own role. `None` allows both.
+    /// Reservations that the app may use: `*` for unreserved resources, and its own role. `None`
+    /// allows both.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub accepted_resource_roles: Option<BTreeSet<String>>,
     /// Command line that runs without a shell.
@@ -47,7 +49,8 @@ pub struct App {
     pub constraints: Vec<Vec<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub container: Option<Container>,
-    /// Makes the definition a pod. Its own command, image, checks, ports and resources are then empty.
+    /// Makes the definition a pod. Its own command, image, checks, ports and resources are then
+    /// empty.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub containers: Vec<PodContainer>,
@@ -98,8 +101,8 @@ pub struct App {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub secrets: BTreeMap<String, Secret>,
-    /// The versions that tasks receive, by the name of the stored secret. Only the scheduler sets this field. It is not
-    /// below `mezzo`, because 0.2 stores and reads it here.
+    /// The versions that tasks receive, by the name of the stored secret. Only the scheduler sets
+    /// this field. It is not below `mezzo`, because 0.2 stores and reads it here.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub secret_versions: BTreeMap<String, u64>,
@@ -180,7 +183,8 @@ impl Default for App {
 }
 
 impl App {
-    /// Returns the fields that Marathon would return, and `mezzo` and `secretVersions` only if `with_mezzo` is true.
+    /// Returns the fields that Marathon would return, and `mezzo` and `secretVersions` only if
+    /// `with_mezzo` is true.
     pub fn to_json(&self, with_mezzo: bool) -> serde_json::Map<String, Value> {
         let Ok(Value::Object(mut fields)) = serde_json::to_value(self) else {
             unreachable!("an app is a struct, and all its maps have texts as keys");
@@ -197,7 +201,8 @@ impl App {
         *self == App { version: self.version, version_info: self.version_info, ..other.clone() }
     }
 
-    /// Returns whether the definitions are equal apart from their versions and their numbers of instances.
+    /// Returns whether the definitions are equal apart from their versions and their numbers of
+    /// instances.
     pub fn same_configuration(&self, other: &App) -> bool {
         self.same_definition(&App { instances: self.instances, ..other.clone() })
     }
@@ -207,14 +212,15 @@ impl App {
         self.instances < old.instances && self.same_configuration(old)
     }
 
-    /// Returns this definition with `instances` instances, unless its configuration forbids that number.
+    /// Returns this definition with `instances` instances, unless its configuration forbids that
+    /// number.
     pub fn scaled_to(&self, instances: u32) -> App {
         let scaled = App { instances, ..self.clone() };
         if scaled.validate().is_ok() { scaled } else { self.clone() }
     }
 
-    /// Returns whether the instances of `old` must be replaced. As in Marathon, every field but `instances` counts.
-    /// Below `mezzo`, only the settings that are passed to the agent count.
+    /// Returns whether the instances of `old` must be replaced. As in Marathon, every field but
+    /// `instances` counts. Below `mezzo`, only the settings that are passed to the agent count.
     pub fn needs_restart(&self, old: &App) -> bool {
         let scaled = App { instances: self.instances, mezzo: self.mezzo.clone(), ..old.clone() };
         !self.same_definition(&scaled)

@@ -10,7 +10,8 @@ use crate::{App, Seconds};
 const DEFAULT_IDLE_AFTER: Seconds = Seconds::new(600);
 const DEFAULT_SCALE_DOWN_AFTER: Seconds = Seconds::new(300);
 
-/// The key `mezzo.autoscale`. The app's `instances` is then only the number to start with, or 0 to stop the app.
+/// The key `mezzo.autoscale`. The app's `instances` is then only the number to start with, or 0 to
+/// stop the app.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
@@ -28,7 +29,8 @@ pub struct Autoscale {
 }
 
 impl Autoscale {
-    /// Returns the time without an open request after which the app falls asleep, or `None` if the app never sleeps.
+    /// Returns the time without an open request after which the app falls asleep, or `None` if the
+    /// app never sleeps.
     pub fn idle_time(&self) -> Option<Duration> {
         (self.min == 0).then(|| self.idle_after.unwrap_or(DEFAULT_IDLE_AFTER).0)
     }
@@ -54,7 +56,8 @@ impl Autoscale {
     }
 }
 
-/// The mean load that an instance should not exceed. The metric that needs the most instances decides.
+/// The mean load that an instance should not exceed. The metric that needs the most instances
+/// decides.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]

@@ -1,4 +1,5 @@
-//! The certificates of routes: the ACME settings, the state of each host, and the routers' private stream.
+//! The certificates of routes: the ACME settings, the state of each host, and the routers' private
+//! stream.
 
 mod feed;
 

@@ -75,7 +75,8 @@ impl AppChange {
     }
 }
 
-/// Returns the definition without the contents of its files, which are too long for a list of changes.
+/// Returns the definition without the contents of its files, which are too long for a list of
+/// changes.
 fn without_contents(app: &App) -> Value {
     let mut json = Value::from(app.to_json(true));
     if let Some(Value::Array(files)) = json.pointer_mut("/mezzo/files") {
@@ -86,7 +87,8 @@ fn without_contents(app: &App) -> Value {
     json
 }
 
-/// Returns the lines from the first difference to the last, with a path such as `mezzo.files[/etc/app.conf]:12`.
+/// Returns the lines from the first difference to the last, with a path such as
+/// `mezzo.files[/etc/app.conf]:12`.
 fn changed_lines(old: &ConfigFile, new: &ConfigFile) -> Option<FieldChange> {
     if old.content == new.content {
         return None;

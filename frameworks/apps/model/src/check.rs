@@ -54,7 +54,8 @@ impl Default for HealthCheck {
 #[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 pub struct HealthCommand {
     pub value: String,
-    /// `false` splits `value` into words and runs them without a shell, which many images lack. Marathon lacks this setting.
+    /// `false` splits `value` into words and runs them without a shell, which many images lack.
+    /// Marathon lacks this setting.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shell: Option<bool>,
 }
@@ -93,7 +94,8 @@ impl HealthProtocol {
         }
     }
 
-    /// Returns whether Marathon ran this kind of check itself. Such checks ignore `delaySeconds` and follow no redirects.
+    /// Returns whether Marathon ran this kind of check itself. Such checks ignore `delaySeconds`
+    /// and follow no redirects.
     pub fn is_legacy(self) -> bool {
         matches!(self, Self::Http | Self::Https | Self::Tcp)
     }

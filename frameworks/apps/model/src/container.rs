@@ -94,7 +94,8 @@ pub enum IpcMode {
     ShareParent,
 }
 
-/// A directory or file in the container. Exactly one of `host_path`, `persistent`, `external` and `secret` is set.
+/// A directory or file in the container. Exactly one of `host_path`, `persistent`, `external` and
+/// `secret` is set.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(default, rename_all = "camelCase")]

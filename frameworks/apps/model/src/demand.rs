@@ -50,8 +50,8 @@ impl App {
             .collect()
     }
 
-    /// Returns the constraints `LIKE` and `UNLIKE`. Do not keep them for every app: a compiled expression can be
-    /// thousands of times larger than its text.
+    /// Returns the constraints `LIKE` and `UNLIKE`. Do not keep them for every app: a compiled
+    /// expression can be thousands of times larger than its text.
     pub fn pattern_constraints(&self) -> Vec<Constraint> {
         self.constraints
             .iter()
@@ -60,7 +60,8 @@ impl App {
             .collect()
     }
 
-    /// Returns whether instances may run outside the masters' region. As in Marathon, a constraint must ask for that.
+    /// Returns whether instances may run outside the masters' region. As in Marathon, a constraint
+    /// must ask for that.
     pub fn may_leave_region(&self) -> bool {
         let mut fields = self.constraints.iter().filter_map(|words| words.first());
         self.mezzo.instances.is_some() || fields.any(|field| field == "@region" || field == "@zone")

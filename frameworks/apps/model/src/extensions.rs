@@ -1,5 +1,5 @@
-//! The settings below the key `mezzo`, which Marathon does not have. Unknown fields are errors here, so that a
-//! misspelled setting is noticed.
+//! The settings below the key `mezzo`, which Marathon does not have. Unknown fields are errors
+//! here, so that a misspelled setting is noticed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,14 +19,16 @@ pub struct Extensions {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, ts(optional, type = "Array<string> | \"all\""))]
     pub allow_from: Option<AllowFrom>,
-    /// Further short names under which the tasks of the app's group reach the app on the cluster network.
+    /// Further short names under which the tasks of the app's group reach the app on the cluster
+    /// network.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub aliases: BTreeSet<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub files: Vec<ConfigFile>,
-    /// Permissions of secret volumes by their paths in the container. Marathon's volumes have no field for them.
+    /// Permissions of secret volumes by their paths in the container. Marathon's volumes have no
+    /// field for them.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[cfg_attr(test, ts(as = "Option<BTreeMap<String, String>>", optional))]
     pub secret_file_modes: BTreeMap<String, FileMode>,
@@ -46,10 +48,12 @@ pub struct Extensions {
     pub canary: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub promote: Option<Promote>,
-    /// An update of only `cpus` and `mem` resizes the running tasks, and replaces only the tasks for which that fails.
+    /// An update of only `cpus` and `mem` resizes the running tasks, and replaces only the tasks
+    /// for which that fails.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub resize_in_place: Option<bool>,
-    /// Overrides the [default](crate::App::check_spares) for starting a spare when an instance's agent is suspect.
+    /// Overrides the [default](crate::App::check_spares) for starting a spare when an instance's
+    /// agent is suspect.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub spare: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -86,8 +90,8 @@ impl Extensions {
             && self.min_healthy_time.is_some()
     }
 
-    /// Fills in the settings with which a broken version is rolled back. The times are Nomad's defaults, adjusted so
-    /// that the deadline can be met.
+    /// Fills in the settings with which a broken version is rolled back. The times are Nomad's
+    /// defaults, adjusted so that the deadline can be met.
     pub(crate) fn default_to_rollback(&mut self) {
         let healthy_time = self.min_healthy_time.unwrap_or_default().0;
         let deadline = Seconds::new(600).max(Seconds(healthy_time * 2));

@@ -67,7 +67,8 @@ impl ExternalVolume {
 }
 
 impl App {
-    /// Returns the volumes of plugins as the agent will read them. Costs little for an app without such volumes.
+    /// Returns the volumes of plugins as the agent will read them. Costs little for an app without
+    /// such volumes.
     pub fn plugin_volumes(&self) -> Vec<PluginVolume> {
         let declared = || self.volumes().iter().flat_map(|volume| &volume.external);
         let docker = self.container.iter().flat_map(|container| &container.docker);

@@ -26,7 +26,8 @@ pub struct ConfigFile {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub template: bool,
-    /// Name of the only container of a pod that gets the file. By default all containers get the file.
+    /// Name of the only container of a pod that gets the file. By default all containers get the
+    /// file.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub container: Option<String>,
 }

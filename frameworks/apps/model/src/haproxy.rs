@@ -65,7 +65,8 @@ pub enum IgnoredLabel {
 }
 
 impl App {
-    /// Returns the routes of the ports that the labels put into `group`, the scheduler's `--haproxy-group`.
+    /// Returns the routes of the ports that the labels put into `group`, the scheduler's
+    /// `--haproxy-group`.
     pub fn label_routes(&self, group: Option<&str>) -> LabelRoutes {
         let keys = self.mezzo.routes.iter().map(Route::key).collect();
         let mut translation = Translation { app: self, keys, result: LabelRoutes::default() };
@@ -235,7 +236,8 @@ impl<'a> Translation<'a> {
     }
 
     fn add(&mut self, route: Route) -> Result<(), IgnoredLabel> {
-        // An entry of `mezzo.routes` replaces the route on purpose, for example to add a certificate.
+        // An entry of `mezzo.routes` replaces the route on purpose, for example to add a
+        // certificate.
         let key = route.key();
         if self.app.mezzo.routes.iter().any(|defined| defined.key() == key) {
             return Ok(());
@@ -296,7 +298,8 @@ mod tests {
     use super::*;
     use crate::PortDefinition;
 
-    /// Returns the routes and the ignored labels of an app in the group `external`, with the service ports 1 and 2.
+    /// Returns the routes and the ignored labels of an app in the group `external`, with the
+    /// service ports 1 and 2.
     fn translate(labels: &str, group: Option<&str>) -> [String; 2] {
         let ports = [1, 2].map(|port| PortDefinition { port, ..PortDefinition::default() });
         let mut app = App { port_definitions: Some(ports.into()), ..App::default() };

@@ -5,7 +5,8 @@ use crate::path_id::is_label;
 /// Maximum length of a host name in DNS.
 const HOST_BYTES_MAX: usize = 253;
 
-/// Returns whether `text` is a host name in its only accepted spelling: in lower case, and without a final dot.
+/// Returns whether `text` is a host name in its only accepted spelling: in lower case, and without
+/// a final dot.
 pub fn is_host_name(text: &str) -> bool {
     text.len() <= HOST_BYTES_MAX && text.split('.').all(is_label)
 }

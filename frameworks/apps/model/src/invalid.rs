@@ -41,7 +41,8 @@ impl Invalid {
         self
     }
 
-    /// Replaces the beginning of each path. Each pair has an old and a new beginning; the first match counts.
+    /// Replaces the beginning of each path. Each pair has an old and a new beginning; the first
+    /// match counts.
     pub(crate) fn renamed(mut self, pairs: &[(impl AsRef<str>, &str)]) -> Invalid {
         for Detail { path, .. } in &mut self.details {
             if let Some((old, new)) = pairs.iter().find(|(old, _)| path.starts_with(old.as_ref())) {

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Seconds, Timestamp};
 
-/// The key `mezzo.job`. A run starts on request or by the schedule. A job without a schedule also runs when it is
-/// created.
+/// The key `mezzo.job`. A run starts on request or by the schedule. A job without a schedule also
+/// runs when it is created.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
@@ -23,7 +23,8 @@ pub struct Job {
     pub timeout: Option<Seconds>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub schedule: Option<Schedule>,
-    /// True to run each new configuration once. The apps that depend on the job start or change only after a success.
+    /// True to run each new configuration once. The apps that depend on the job start or change
+    /// only after a success.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub run_on_deploy: bool,
@@ -67,7 +68,8 @@ impl Default for Schedule {
 }
 
 impl Schedule {
-    /// Returns the first scheduled time after `time`, or `None` if the schedule is suspended or has ended.
+    /// Returns the first scheduled time after `time`, or `None` if the schedule is suspended or has
+    /// ended.
     pub fn next_after(&self, time: Timestamp) -> Option<Timestamp> {
         if self.suspended {
             return None;

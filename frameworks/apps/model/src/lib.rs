@@ -1,4 +1,5 @@
-//! Definitions of apps, pods, jobs and groups in the JSON format of Marathon 1.10. This crate does no I/O.
+//! Definitions of apps, pods, jobs and groups in the JSON format of Marathon 1.10. This crate does
+//! no I/O.
 //!
 //! ```text
 //!  request ──Parser──▶ App ──App::to_json────▶ response
@@ -7,9 +8,10 @@
 //!            Invalid
 //! ```
 //!
-//! The [`Parser`] translates old notations, fills in defaults and validates, so an [`App`] has only one form. Rules
-//! that involve several apps, such as cycles of dependencies, belong to the scheduler's core. Features that Marathon
-//! lacks are in [`Extensions`], and the requests for them in [`api`].
+//! The [`Parser`] translates old notations, fills in defaults and validates, so an [`App`] has only
+//! one form. Rules that involve several apps, such as cycles of dependencies, belong to the
+//! scheduler's core. Features that Marathon lacks are in [`Extensions`], and the requests for them
+//! in [`api`].
 
 pub mod api;
 mod app;

@@ -1,7 +1,8 @@
 //! The DNS names of an app on the cluster network.
 //!
-//! Each segment of an id becomes one label, so different ids have different names. The names of instances lie below the
-//! app's name, where no other app can be: an id is never both an app and a group.
+//! Each segment of an id becomes one label, so different ids have different names. The names of
+//! instances lie below the app's name, where no other app can be: an id is never both an app and a
+//! group.
 
 use mezzo_types::{cluster_domain, cluster_name_zone};
 
@@ -9,7 +10,8 @@ use crate::PathId;
 
 /// The label that stands for the root group in its search domain. Ids cannot begin with `_`.
 const ROOT_LABEL: &str = "_root";
-/// Number of characters of an app's name in a host name. With the index, the name stays a valid DNS label.
+/// Number of characters of an app's name in a host name. With the index, the name stays a valid DNS
+/// label.
 const HOST_STEM_LENGTH_MAX: usize = 52;
 
 /// The names of one app. The examples are for `/shop/db`.
@@ -25,12 +27,14 @@ pub struct AppNames {
 }
 
 impl AppNames {
-    /// Returns the names of an app of the scheduler `framework`, or `None` if they would be too long for DNS.
+    /// Returns the names of an app of the scheduler `framework`, or `None` if they would be too
+    /// long for DNS.
     pub fn new(id: &PathId, framework: &str) -> Option<AppNames> {
         let domain = cluster_domain(framework);
         let labels = Vec::from_iter(id.segments().rev().map(|segment| segment.replace('.', "_")));
         let (own, groups) = labels.split_first()?;
-        // If top-level apps searched the whole domain, a tenant with the group `/com` could answer for `example.com`.
+        // If top-level apps searched the whole domain, a tenant with the group `/com` could answer
+        // for `example.com`.
         let group = if groups.is_empty() { ROOT_LABEL.to_owned() } else { groups.join(".") };
         let names = AppNames {
             id: id.clone(),
@@ -53,7 +57,8 @@ impl AppNames {
         (!label.contains('.') && cluster_name_zone(&name).is_some()).then_some(name)
     }
 
-    /// Returns the name that lists the running instances, ready or not: `instances.db.shop.mezzo.internal`.
+    /// Returns the name that lists the running instances, ready or not:
+    /// `instances.db.shop.mezzo.internal`.
     pub fn all_instances(&self) -> String {
         format!("instances.{}", self.stable)
     }

@@ -118,13 +118,16 @@ pub struct Port<'a> {
     pub name: Option<&'a str>,
     pub protocol: Protocol,
     pub labels: &'a Labels,
-    /// Port to take from the offer; 0 for any port. `None` if the port is open only on the container's address.
+    /// Port to take from the offer; 0 for any port. `None` if the port is open only on the
+    /// container's address.
     pub host_port: Option<u16>,
-    /// The only address on which the host port is open; `None` for all addresses. Marathon lacks this setting.
+    /// The only address on which the host port is open; `None` for all addresses. Marathon lacks
+    /// this setting.
     pub host_ip: Option<IpAddr>,
     /// Port on which the process listens; 0 for the number of the host port.
     pub container_port: u16,
-    /// Port for load balancers, unique in the cluster; 0 until the scheduler assigns it, and in pods.
+    /// Port for load balancers, unique in the cluster; 0 until the scheduler assigns it, and in
+    /// pods.
     pub service_port: u16,
     /// Networks on which the port is mapped; empty for all networks.
     pub network_names: &'a [String],
@@ -141,7 +144,8 @@ impl App {
         self.networks.iter().any(Network::is_cluster)
     }
 
-    /// Returns whether the app's name resolves to a stable address. Such an address forwards only TCP.
+    /// Returns whether the app's name resolves to a stable address. Such an address forwards only
+    /// TCP.
     pub fn has_stable_address(&self) -> bool {
         self.joins_cluster()
             && self.mezzo.job.is_none()
@@ -196,8 +200,8 @@ impl App {
         defined.chain(mapped).chain(endpoints.map(Endpoint::port))
     }
 
-    /// Returns the ports of an instance, with the numbers that it got. `host_ports` has an entry for each port that
-    /// needs a host port.
+    /// Returns the ports of an instance, with the numbers that it got. `host_ports` has an entry
+    /// for each port that needs a host port.
     pub fn assigned_ports(&self, host_ports: &[u16]) -> Vec<Port<'_>> {
         let mut host_ports = host_ports.iter().copied();
         let mut ports: Vec<Port<'_>> = self.ports().collect();

@@ -21,9 +21,11 @@ pub use self::ignored::{ignored_settings, similar_key};
 use self::old_notation::OldNotation;
 use crate::{App, Invalid, PathId, Timestamp};
 
-/// Maximum size of an app's JSON. The masters store each version, and each task repeats most of the definition.
+/// Maximum size of an app's JSON. The masters store each version, and each task repeats most of the
+/// definition.
 const APP_BYTES_MAX: usize = 256 << 10;
-/// Maximum number of dependencies of an app or group. A plan visits those of a group once for each of its apps.
+/// Maximum number of dependencies of an app or group. A plan visits those of a group once for each
+/// of its apps.
 const DEPENDENCIES_MAX: usize = 256;
 
 const MANUAL_SCALING_RULE: &str = "can only be set to 0 while the app is autoscaled; change the bounds with \
@@ -34,7 +36,8 @@ const MANUAL_SCALING_RULE: &str = "can only be set to 0 while the app is autosca
 pub struct Settings {
     /// Role of an app that names no role.
     pub default_role: String,
-    /// Network of an app that has the mode `container` without a name; `None` for the cluster network.
+    /// Network of an app that has the mode `container` without a name; `None` for the cluster
+    /// network.
     pub default_network_name: Option<String>,
     /// Value of `enforceRole` for a new top-level group.
     pub new_group_enforce_role: bool,
@@ -108,8 +111,8 @@ impl<'a> Parser<'a> {
         Parser { settings, stored, enforce_role: BTreeMap::new() }
     }
 
-    /// Reads a whole app. `id`, from the URL, overrides the id in the body. An existing app keeps its service ports,
-    /// its role and its key `mezzo`, unless the body sets them.
+    /// Reads a whole app. `id`, from the URL, overrides the id in the body. An existing app keeps
+    /// its service ports, its role and its key `mezzo`, unless the body sets them.
     pub fn replace(&self, id: Option<&PathId>, body: Value) -> Result<App, Invalid> {
         self.app(&PathId::root(), id, body, Merge::Nothing)
     }
@@ -172,7 +175,8 @@ impl<'a> Parser<'a> {
             if app.mezzo.autoscale.is_none() && !sets_instances {
                 app.instances = count.max(1);
             }
-            // Clients write back whole responses, so an unchanged number beside other fields is no request to scale.
+            // Clients write back whole responses, so an unchanged number beside other fields is no
+            // request to scale.
             if app.autoscale().is_some() && (only_scales || app.instances != old.instances) {
                 findings.check(Err(Invalid::at("/instances", MANUAL_SCALING_RULE)));
             }
@@ -181,7 +185,8 @@ impl<'a> Parser<'a> {
             app.role.clone_from(&self.settings.default_role);
         }
         if let Some(id) = &id {
-            // Marathon resolves the paths against the enclosing group of the request, but `..` has no meaning at the root.
+            // Marathon resolves the paths against the enclosing group of the request, but `..` has
+            // no meaning at the root.
             let parent = id.parent().unwrap_or_default();
             let base = |path: &str| if path.starts_with('.') { &parent } else { group };
             app.dependencies =
@@ -204,7 +209,8 @@ impl<'a> Parser<'a> {
         Ok(app)
     }
 
-    /// Chooses an app's role. Apart from the default role, only the name of the top-level group is allowed.
+    /// Chooses an app's role. Apart from the default role, only the name of the top-level group is
+    /// allowed.
     fn role(
         &self,
         id: &PathId,
@@ -239,7 +245,8 @@ pub fn requested_version(body: &Value) -> Result<Option<Timestamp>, Invalid> {
     json::read_sole_field(body, "version")
 }
 
-/// Combines `body`, which must be an object, with the stored app. The result is an object without versions.
+/// Combines `body`, which must be an object, with the stored app. The result is an object without
+/// versions.
 fn merged(old: Option<&App>, mut body: Value, merge: Merge) -> Result<Value, Invalid> {
     let mut fields = match (old, merge) {
         (None, _) | (_, Merge::Nothing) => serde_json::Map::new(),

@@ -6,14 +6,17 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-/// Maximum length of an id. The ids of tasks and executors add up to 71 bytes, and must be valid file names.
+/// Maximum length of an id. The ids of tasks and executors add up to 71 bytes, and must be valid
+/// file names.
 const BYTES_MAX: usize = 180;
-/// Maximum number of names in an id. Each name can create a group, and each change writes all enclosing groups.
+/// Maximum number of names in an id. Each name can create a group, and each change writes all
+/// enclosing groups.
 const SEGMENTS_MAX: usize = 16;
 
 /// The absolute path of an app or group, such as `/shop/web`. The default is the root group, `/`.
 ///
-/// Ids are ordered segment by segment, so a group is directly followed by everything that it contains.
+/// Ids are ordered segment by segment, so a group is directly followed by everything that it
+/// contains.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(try_from = "String", into = "String")]
@@ -89,7 +92,8 @@ impl PathId {
         std::iter::successors(self.parent(), PathId::parent)
     }
 
-    /// Returns the enclosing group that is directly below the root: `/shop` for `/shop/eu/web`, `None` for `/web`.
+    /// Returns the enclosing group that is directly below the root: `/shop` for `/shop/eu/web`,
+    /// `None` for `/web`.
     pub fn top_level_group(&self) -> Option<PathId> {
         self.ancestors().take_while(|group| !group.is_root()).last()
     }
@@ -110,7 +114,8 @@ impl PathId {
         name.replace('_', "/").parse()
     }
 
-    /// Returns the name of the app's tasks, which is also its name in DNS: `web.shop` for `/shop/web`.
+    /// Returns the name of the app's tasks, which is also its name in DNS: `web.shop` for
+    /// `/shop/web`.
     pub fn discovery_name(&self) -> String {
         self.segments().rev().collect::<Vec<_>>().join(".")
     }

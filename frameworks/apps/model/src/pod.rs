@@ -1,4 +1,5 @@
-//! The containers and volumes of a pod. A pod is an [`App`] that has containers instead of a command.
+//! The containers and volumes of a pod. A pod is an [`App`] that has containers instead of a
+//! command.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -10,7 +11,8 @@ use crate::{
     Protocol, ResourceLimits, Scheme, SecretRef,
 };
 
-/// One task of each instance of a pod. Its `environment`, `labels` and `user` override those of the pod.
+/// One task of each instance of a pod. Its `environment`, `labels` and `user` override those of the
+/// pod.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(default, rename_all = "camelCase")]
@@ -123,8 +125,8 @@ pub enum ImageKind {
     Docker,
 }
 
-/// A health check or a general check. Exactly one of `http`, `tcp` and `exec` is set. The other fields have the meanings
-/// and defaults of a [`HealthCheck`](crate::HealthCheck).
+/// A health check or a general check. Exactly one of `http`, `tcp` and `exec` is set. The other
+/// fields have the meanings and defaults of a [`HealthCheck`](crate::HealthCheck).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(rename_all = "camelCase")]
@@ -179,7 +181,8 @@ pub struct VolumeMount {
     pub read_only: Option<bool>,
 }
 
-/// A volume that containers can share. Without `host`, `persistent` and `secret`, it ends with the instance.
+/// A volume that containers can share. Without `host`, `persistent` and `secret`, it ends with the
+/// instance.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 pub struct PodVolume {

@@ -12,8 +12,8 @@ pub(crate) const ROUTES_MAX: usize = 64;
 /// Maximum length of a route's path, which also appears in the routers' metrics.
 pub(crate) const PATH_BYTES_MAX: usize = 256;
 
-/// An address whose traffic the routers forward to a port of the app. A definition may also give a host name, or a URL
-/// such as `https://shop.example.org/api` or `tcp://:5432?portIndex=1`.
+/// An address whose traffic the routers forward to a port of the app. A definition may also give a
+/// host name, or a URL such as `https://shop.example.org/api` or `tcp://:5432?portIndex=1`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
@@ -120,7 +120,8 @@ impl fmt::Display for Route {
     }
 }
 
-/// Returns whether `path` is empty, or a prefix that needs no escaping in a URL or in a rule for Traefik.
+/// Returns whether `path` is empty, or a prefix that needs no escaping in a URL or in a rule for
+/// Traefik.
 pub(crate) fn is_route_path(path: &str) -> bool {
     let is_segment = |segment: &str| {
         !matches!(segment, "" | "." | "..")

@@ -9,7 +9,8 @@ use mezzo_types::{DOCKER_HUB, SecretName, split_registry_host};
 use crate::{App, EnvValue, SecretRef};
 
 impl App {
-    /// Returns the `source` of each entry of `secrets` that a variable, a volume or an image refers to.
+    /// Returns the `source` of each entry of `secrets` that a variable, a volume or an image refers
+    /// to.
     pub fn secret_sources(&self) -> BTreeSet<&str> {
         let mut variables = Vec::from_iter(self.env.values());
         for container in &self.containers {
@@ -48,8 +49,8 @@ impl App {
         of_pod.map(|image| (&image.id, image.pull_config.as_ref())).chain(of_app)
     }
 
-    /// Returns the version that the scheduler has chosen for a `source`. Returns `None` if the source names a version
-    /// itself, or if the masters did not store the secret.
+    /// Returns the version that the scheduler has chosen for a `source`. Returns `None` if the
+    /// source names a version itself, or if the masters did not store the secret.
     pub fn pinned_version(&self, source: &str) -> Option<u64> {
         match source.parse() {
             Ok(SecretName { name, version: None }) => self.secret_versions.get(&name).copied(),
@@ -57,8 +58,9 @@ impl App {
         }
     }
 
-    /// Returns the name under which tasks ask for a `source`: `NAME@VERSION` if the secret is pinned. Tasks get the
-    /// current endpoint of a service, because an earlier password or address may not work any more.
+    /// Returns the name under which tasks ask for a `source`: `NAME@VERSION` if the secret is
+    /// pinned. Tasks get the current endpoint of a service, because an earlier password or address
+    /// may not work any more.
     pub fn secret_reference(&self, source: &str) -> String {
         match self.pinned_version(source) {
             Some(version) if referenced_service(source).is_none() => format!("{source}@{version}"),
@@ -66,8 +68,9 @@ impl App {
         }
     }
 
-    /// Returns the reference for a task. The master delivers the endpoint of a service only if it is given as the key.
-    /// Only an authorized deployment pins a version, so a definition from before that check never gets the value.
+    /// Returns the reference for a task. The master delivers the endpoint of a service only if it
+    /// is given as the key. Only an authorized deployment pins a version, so a definition from
+    /// before that check never gets the value.
     pub(crate) fn task_reference(&self, source: &str) -> Reference {
         if referenced_service(source).is_some()
             && self.pinned_version(source).is_some()

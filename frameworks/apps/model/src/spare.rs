@@ -1,7 +1,7 @@
 //! The apps whose instances get a spare when their agent is suspect.
 //!
-//! The agent may only be cut off, so that an instance and its spare run together. By default, spares are therefore
-//! limited to the apps whose definitions show that they tolerate this.
+//! The agent may only be cut off, so that an instance and its spare run together. By default,
+//! spares are therefore limited to the apps whose definitions show that they tolerate this.
 
 use thiserror::Error;
 
@@ -74,7 +74,8 @@ impl App {
         Ok(())
     }
 
-    /// Returns whether the definition shows that an instance must not run twice, unless a user starts an update or a drain.
+    /// Returns whether the definition shows that an instance must not run twice, unless a user
+    /// starts an update or a drain.
     pub fn is_singleton(&self) -> bool {
         if let Some(allows_spares) = self.mezzo.spare {
             return !allows_spares;

@@ -14,7 +14,8 @@ use mezzo_proto::v1;
 use crate::demand::scalar;
 use crate::{App, Labels, Port};
 
-/// Default grace period of an app with a `preStop` command, as in Kubernetes. The agent's default is only 3 seconds.
+/// Default grace period of an app with a `preStop` command, as in Kubernetes. The agent's default
+/// is only 3 seconds.
 const PRE_STOP_GRACE_SECONDS: u32 = 30;
 
 /// The scheduler's decisions about one task.
@@ -170,7 +171,8 @@ fn labels(labels: &Labels) -> Option<v1::Labels> {
     (!labels.is_empty()).then(|| v1::Labels { labels: entries.collect() })
 }
 
-/// Returns a reference that the master or the agent resolves, so the scheduler never sees the secret's value.
+/// Returns a reference that the master or the agent resolves, so the scheduler never sees the
+/// secret's value.
 fn secret(app: &App, name: &str) -> Option<v1::Secret> {
     let reference = app.task_reference(&app.secrets.get(name)?.source);
     Some(v1::Secret {

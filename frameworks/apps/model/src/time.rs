@@ -78,8 +78,8 @@ impl<'de> Deserialize<'de> for Timestamp {
     }
 }
 
-/// A duration below the key `mezzo`. It is read from a number of seconds or from a text such as `5m`, and written as
-/// a number of seconds.
+/// A duration below the key `mezzo`. It is read from a number of seconds or from a text such as
+/// `5m`, and written as a number of seconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[cfg_attr(test, derive(ts_rs::TS), ts(type = "number"))]
 pub struct Seconds(pub Duration);

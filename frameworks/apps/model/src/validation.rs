@@ -1,5 +1,5 @@
-//! The rules for a single app. They include the master's rules for tasks, so that a mistake is reported to the author
-//! of the definition, and not as a failed task.
+//! The rules for a single app. They include the master's rules for tasks, so that a mistake is
+//! reported to the author of the definition, and not as a failed task.
 
 mod autoscale;
 mod checks;
@@ -19,11 +19,13 @@ pub use self::files::FILES_MAX;
 use crate::demand::parse_constraint;
 use crate::{App, DiskType, EnvValue, Invalid, PersistentVolume, UnreachableStrategy};
 
-/// Maximum number of instances of an app, and of tasks of a job's run. The scheduler keeps a record of each.
+/// Maximum number of instances of an app, and of tasks of a job's run. The scheduler keeps a record
+/// of each.
 const INSTANCES_MAX: f64 = 100_000.0;
 /// Maximum amount of a resource. Sums of such amounts still fit into a `Scalar`.
 const AMOUNT_MAX: f64 = 1e10;
-/// Maximum number of constraints of an app and its volumes. Each may be a regular expression to compile.
+/// Maximum number of constraints of an app and its volumes. Each may be a regular expression to
+/// compile.
 const CONSTRAINTS_MAX: usize = 32;
 
 impl App {
@@ -58,7 +60,8 @@ impl App {
         errors.into_result()
     }
 
-    /// Checks that this definition may replace `old`. A resident app keeps its role and its volumes.
+    /// Checks that this definition may replace `old`. A resident app keeps its role and its
+    /// volumes.
     pub fn validate_change(&self, old: &App) -> Result<(), Invalid> {
         let mut errors = Invalid::default();
         let rule = "cannot be added or removed; remove the app with its tasks and volumes, and create it again";
@@ -246,7 +249,8 @@ fn residency(app: &App, errors: &mut Invalid) {
     }
 }
 
-/// Returns whether the containers can be translated into tasks in spite of `errors`, to find their errors too.
+/// Returns whether the containers can be translated into tasks in spite of `errors`, to find their
+/// errors too.
 fn can_translate(errors: &Invalid) -> bool {
     let unrelated = [
         "/acceptedResourceRoles",

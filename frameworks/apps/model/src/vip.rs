@@ -46,12 +46,14 @@ pub struct VipLabel<'a> {
     pub port_index: usize,
     pub key: &'a str,
     pub value: &'a str,
-    /// An error is possible in a stored app too, because loading an app does not check these labels.
+    /// An error is possible in a stored app too, because loading an app does not check these
+    /// labels.
     pub vip: Result<Vip, VipError>,
 }
 
 impl VipHost {
-    /// Returns the DNS name or the address that clients use. `framework` is the name of the scheduler.
+    /// Returns the DNS name or the address that clients use. `framework` is the name of the
+    /// scheduler.
     pub fn qualified(&self, framework: &str) -> String {
         match self {
             VipHost::Name(name) => format!("{name}.{}.{VIP_DOMAIN}", dns_label(framework)),

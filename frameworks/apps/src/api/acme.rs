@@ -19,7 +19,8 @@ pub(super) fn show(state: &State, call: &Call) -> Reply {
     Ok(response::json(&state.certificates.acme_settings()))
 }
 
-/// Runs again once the authority has accepted the settings, because the leader's loop must not wait for that.
+/// Runs again once the authority has accepted the settings, because the leader's loop must not wait
+/// for that.
 pub(super) fn enable(state: &mut State, call: &mut Call) -> Reply {
     call.caller.check_all(Action::ManageApps)?;
     check_storage(state)?;

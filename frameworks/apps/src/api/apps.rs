@@ -13,7 +13,8 @@ use super::{ApiError, Call, Permissions, Reply, changes, pods, response};
 use crate::leader::State;
 use crate::view::{self, Embeds, Notification};
 
-/// Maximum number of apps in a bulk update. An app takes a hundred times the memory of its shortest JSON.
+/// Maximum number of apps in a bulk update. An app takes a hundred times the memory of its shortest
+/// JSON.
 const UPDATES_MAX: usize = 20_000;
 
 pub(super) fn list(state: &State, call: &Call) -> Reply {
@@ -130,7 +131,8 @@ pub(super) fn remove(state: &mut State, call: &mut Call) -> Reply {
     Ok(response::deployment(&*changes::start(state, call, plan, call.flag_or("force", true))?))
 }
 
-/// Returns the definition that an app has after an update. A partial update that has only a version rolls back.
+/// Returns the definition that an app has after an update. A partial update that has only a version
+/// rolls back.
 fn read_update(state: &State, call: &Call, id: &PathId, body: Value) -> Result<App, ApiError> {
     call.caller.check_manage(id)?;
     let catalog = state.core.catalog();

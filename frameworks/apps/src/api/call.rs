@@ -110,7 +110,8 @@ impl Call {
         Ok(self.body.take().or_else(parse_again).transpose()?.unwrap_or_default())
     }
 
-    /// Accepts a router, or a copy of this scheduler. Without authentication, a router looks like any other client.
+    /// Accepts a router, or a copy of this scheduler. Without authentication, a router looks like
+    /// any other client.
     pub(super) fn check_router(&self, node: &Node) -> Result<(), ApiError> {
         let is_trusted = self.caller.name() == Some(STANDBY) || !node.flags.shell.authenticates();
         if self.caller.is_router() || (is_trusted && self.caller.may_all(Action::ManageApps)) {
@@ -145,7 +146,8 @@ impl Call {
         Ok(state.core.catalog().app(&id).cloned().ok_or(Error::UnknownApp(id))?)
     }
 
-    /// Returns the visible apps in the path's group and its subgroups. A group is visible if any of these apps is.
+    /// Returns the visible apps in the path's group and its subgroups. A group is visible if any of
+    /// these apps is.
     pub(super) fn visible_apps<'a>(&self, state: &'a State) -> Result<Vec<&'a Arc<App>>, ApiError> {
         let id = self.id()?;
         let catalog = state.core.catalog();
@@ -158,7 +160,8 @@ impl Call {
         }
     }
 
-    /// Like [`visible_apps`](Self::visible_apps), without the pods, which Marathon lists separately.
+    /// Like [`visible_apps`](Self::visible_apps), without the pods, which Marathon lists
+    /// separately.
     pub(super) fn listed_apps<'a>(&self, state: &'a State) -> Result<Vec<&'a Arc<App>>, ApiError> {
         Ok(self.visible_apps(state)?.into_iter().filter(|app| !app.is_pod()).collect())
     }
@@ -171,7 +174,8 @@ impl Call {
         query_values(self.uri.query(), name).collect()
     }
 
-    /// Reads a boolean parameter as Marathon does: `true` in any case is true, and all other values are false.
+    /// Reads a boolean parameter as Marathon does: `true` in any case is true, and all other values
+    /// are false.
     pub(super) fn flag_or(&self, name: &str, default: bool) -> bool {
         self.parameter(name).map_or(default, |value| value.eq_ignore_ascii_case("true"))
     }

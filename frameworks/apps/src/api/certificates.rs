@@ -1,7 +1,7 @@
 //! `/mezzo/v1/certificates`, and the check of the certificates that a change names.
 //!
-//! As in `secrets`, a handler fails with [`ApiError::CertificatesNeeded`] before it changes anything, and runs again
-//! with the [`Loaded`] secrets.
+//! As in `secrets`, a handler fails with [`ApiError::CertificatesNeeded`] before it changes
+//! anything, and runs again with the [`Loaded`] secrets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,7 +37,8 @@ pub(super) fn list(state: &State, call: &Call) -> Reply {
     Ok(response::json(&statuses))
 }
 
-/// Gives the routes that use a secret its latest version. Adding such a route needs the same permission.
+/// Gives the routes that use a secret its latest version. Adding such a route needs the same
+/// permission.
 pub(super) fn reload(state: &mut State, call: &mut Call) -> Reply {
     let role = call.parameter("role").unwrap_or_else(|| state.settings.default_role.clone());
     call.caller.check(Action::RegisterFrameworks, Some(&role))?;
@@ -55,8 +56,8 @@ pub(super) fn reload(state: &mut State, call: &mut Call) -> Reply {
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-/// Checks the secrets that a plan adds to routes, and warns about hosts that can get no certificate. The caller must
-/// be authorized for the plan.
+/// Checks the secrets that a plan adds to routes, and warns about hosts that can get no
+/// certificate. The caller must be authorized for the plan.
 pub(super) fn check_plan(state: &State, call: &Call, plan: &mut Plan) -> Result<(), ApiError> {
     let mut added = BTreeSet::new();
     let mut hosts = Vec::new();
@@ -105,7 +106,8 @@ pub(super) fn check_storage(state: &State) -> Result<(), ApiError> {
     }
 }
 
-/// Checks that exactly the secrets `ids` are loaded, and that each secret covers all of its `hosts`.
+/// Checks that exactly the secrets `ids` are loaded, and that each secret covers all of its
+/// `hosts`.
 fn check_secrets(
     state: &State,
     call: &Call,

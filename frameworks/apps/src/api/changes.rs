@@ -16,7 +16,8 @@ use crate::view::{Audience, Notification};
 /// Maximum number of apps that the log names for a deployment, which may have thousands.
 const LOGGED_APPS_MAX: usize = 10;
 
-/// The stored apps that a caller may change. Hiding the other apps keeps their fields out of validation errors.
+/// The stored apps that a caller may change. Hiding the other apps keeps their fields out of
+/// validation errors.
 struct Managed<'a>(&'a State, &'a Caller);
 
 impl Stored for Managed<'_> {
@@ -42,7 +43,8 @@ pub(super) fn plan(state: &State, call: &Call, change: Change) -> Result<Plan, A
     plan_with_secrets(state, call, change, &BTreeSet::new())
 }
 
-/// Like [`plan`], but treats the secrets in `pending` as stored. With such secrets, the plan must not be started.
+/// Like [`plan`], but treats the secrets in `pending` as stored. With such secrets, the plan must
+/// not be started.
 pub(super) fn plan_with_secrets(
     state: &State,
     call: &Call,
@@ -50,7 +52,8 @@ pub(super) fn plan_with_secrets(
     pending: &BTreeSet<String>,
 ) -> Result<Plan, ApiError> {
     let caller = &call.caller;
-    // The plan omits unchanged apps, so a caller could otherwise test guesses about a foreign definition.
+    // The plan omits unchanged apps, so a caller could otherwise test guesses about a foreign
+    // definition.
     if let Change::Define(definitions) = &change {
         for group in &definitions.groups {
             caller.check_manage_group(&group.id)?;
@@ -84,7 +87,8 @@ fn grows_volume(old: &App, new: &App) -> bool {
         .any(|(name, volume)| old_volumes.get(name).is_some_and(|old| old.size < volume.size))
 }
 
-/// Checks the scheduler's permission too, because the master would refuse only after the instance has stopped.
+/// Checks the scheduler's permission too, because the master would refuse only after the instance
+/// has stopped.
 fn check_resize(state: &State, call: &Call, role: &str) -> Result<(), ApiError> {
     call.caller.check(Action::ResizeVolumes, Some(role))?;
     if let Some(scheduler) = scheduler(state) {

@@ -1,4 +1,5 @@
-//! `/mezzo/v1/explain`. The core explains the offers that it declined; only the master knows why it makes no offer.
+//! `/mezzo/v1/explain`. The core explains the offers that it declined; only the master knows why it
+//! makes no offer.
 
 use mezzo_authorization::Action;
 use mezzo_scheduler_shell::{DispatchError, describe_offer_holders};

@@ -93,7 +93,8 @@ pub(super) fn patch(state: &mut State, call: &mut Call) -> Reply {
 
 fn update_with(state: &mut State, call: &Call, body: Value) -> Reply {
     let base = call.id()?;
-    // Like a definition, a request to scale or roll back may name a group below the group in the path.
+    // Like a definition, a request to scale or roll back may name a group below the group in the
+    // path.
     let named =
         body["id"].as_str().filter(|id| id.parse().as_ref() != Ok(&base)).unwrap_or_default();
     let id = base.join(named).map_err(|error| Invalid::at("/id", error))?;

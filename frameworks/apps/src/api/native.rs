@@ -55,7 +55,8 @@ pub(super) fn restart(state: &mut State, call: &mut Call) -> Reply {
     deploy(state, call, plan, ids, force, dry_run)
 }
 
-/// Describes the effects of a plan on the apps of the request, and starts the plan unless this is a dry run.
+/// Describes the effects of a plan on the apps of the request, and starts the plan unless this is a
+/// dry run.
 fn deploy(
     state: &mut State,
     call: &Call,

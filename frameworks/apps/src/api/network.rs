@@ -10,7 +10,8 @@ use tokio::time::timeout;
 use super::{ApiError, Call, Reply, response};
 use crate::leader::Handle;
 
-/// Maximum time for which a request waits for the master. It then uses the settings that came with the lease.
+/// Maximum time for which a request waits for the master. It then uses the settings that came with
+/// the lease.
 const MASTER_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub(super) async fn status(leader: &Handle, call: Call) -> Reply {
@@ -38,8 +39,9 @@ pub(super) async fn status(leader: &Handle, call: Call) -> Reply {
     Ok(response::json(&status))
 }
 
-/// Returns the current settings and the state of `names`, if the master answers in time. The lease brings the settings
-/// too, but seconds late, and a script may create an app right after `mezzo cluster network enable`.
+/// Returns the current settings and the state of `names`, if the master answers in time. The lease
+/// brings the settings too, but seconds late, and a script may create an app right after
+/// `mezzo cluster network enable`.
 pub(super) async fn ask_master(master: &Master, names: Vec<String>) -> Option<GetNetworkResponse> {
     let request = master.cluster_network(GetNetworkRequest { names, details: false });
     timeout(MASTER_TIMEOUT, request).await.ok()?.ok()

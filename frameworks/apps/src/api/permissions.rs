@@ -1,7 +1,7 @@
 //! Maps apps and groups to the objects of ACLs.
 //!
-//! The object of an app is its id. The object of a group ends with a slash, so `/shop/%` covers the group `/shop` with
-//! all its content, but not an app that is named `/shop`.
+//! The object of an app is its id. The object of a group ends with a slash, so `/shop/%` covers the
+//! group `/shop` with all its content, but not an app that is named `/shop`.
 
 use mezzo_access::{Caller, SchedulerKind};
 use mezzo_apps_model::{App, PathId, referenced_service};
@@ -18,8 +18,8 @@ pub(crate) trait Permissions {
     fn check_manage(&self, app: &PathId) -> Result<(), AccessDenied>;
     fn check_manage_group(&self, group: &PathId) -> Result<(), AccessDenied>;
 
-    /// Applies the checks that the master would apply if the caller ran `app` with its own framework. The role also
-    /// decides which secrets and named volumes the app gets.
+    /// Applies the checks that the master would apply if the caller ran `app` with its own
+    /// framework. The role also decides which secrets and named volumes the app gets.
     fn check_run(&self, app: &App, default_user: &str) -> Result<(), AccessDenied>;
 
     /// Checks that the caller may read the passwords of the services that `app` refers to.

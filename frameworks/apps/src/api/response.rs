@@ -12,8 +12,8 @@ use serde_json::json;
 
 pub(crate) const EVENT_STREAM: &str = "text/event-stream";
 
-/// A list that builds each item only when it is written, because a tree of values takes ten times the memory of its
-/// JSON. It can be serialized once.
+/// A list that builds each item only when it is written, because a tree of values takes ten times
+/// the memory of its JSON. It can be serialized once.
 pub(crate) struct Lazy<I>(Cell<Option<I>>);
 
 impl<I> Lazy<I> {
@@ -52,7 +52,8 @@ pub(super) fn deployment(plan: &Plan) -> Response {
 pub(super) fn with_deployment(plan: &Plan, body: &impl Serialize) -> Response {
     let mut response =
         ([("marathon-deployment-id", plan.id.to_string())], json(body)).into_response();
-    // Some of Marathon's clients refuse unknown fields in the body, and proxies limit the size of the headers.
+    // Some of Marathon's clients refuse unknown fields in the body, and proxies limit the size of
+    // the headers.
     if let Some(warning) = plan.warnings.first()
         && let Ok(value) = HeaderValue::try_from(format!("299 - {warning:?}"))
     {

@@ -1,4 +1,5 @@
-//! `/mezzo/v1/routes`, `/mezzo/v1/traffic`, `/mezzo/v1/traefik`, and the settings and reports of routers.
+//! `/mezzo/v1/routes`, `/mezzo/v1/traffic`, `/mezzo/v1/traefik`, and the settings and reports of
+//! routers.
 
 use axum::body::Body;
 use axum::response::IntoResponse;
@@ -51,7 +52,8 @@ fn visible<'a>(state: &'a State, call: &Call) -> Result<RouteView<'a>, ApiError>
     Ok(view)
 }
 
-/// Fails after a mistake in the ACLs or a restore of the masters, because Traefik then keeps its routes.
+/// Fails after a mistake in the ACLs or a restore of the masters, because Traefik then keeps its
+/// routes.
 pub(super) fn traefik(state: &State, call: &Call) -> Reply {
     call.caller.acls().check_each(call.caller.name(), Action::ViewApps, [])?;
     if state.is_recovering && state.core.held().next().is_some() {
@@ -76,7 +78,8 @@ pub(super) fn configure(state: &mut State, call: &mut Call) -> Reply {
     settings(state, call)
 }
 
-/// Leaves out the reserved ports, and the actual ports of this scheduler, the leading master and the routers.
+/// Leaves out the reserved ports, and the actual ports of this scheduler, the leading master and
+/// the routers.
 fn usable_ports(state: &State, ranges: &str) -> Result<PortRanges, PortRangesError> {
     let mut ports: PortRanges = ranges.parse()?;
     if state.node.flags.is_dev {

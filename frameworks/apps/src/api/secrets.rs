@@ -1,7 +1,8 @@
 //! Asks the masters for the versions of secrets, and lists the apps that use secrets.
 //!
-//! Handlers run in the leader's loop, which must not wait for this answer. A handler whose plan names secrets therefore
-//! fails with [`ApiError::SecretsNeeded`] before it changes anything, and runs again with a [`Lookup`].
+//! Handlers run in the leader's loop, which must not wait for this answer. A handler whose plan
+//! names secrets therefore fails with [`ApiError::SecretsNeeded`] before it changes anything, and
+//! runs again with a [`Lookup`].
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -63,7 +64,8 @@ async fn find(master: &Master, query: &SecretQuery) -> Result<FoundSecrets, Look
             }
         }
     }
-    // An update may stop an instance before the launch of its replacement fails for lack of the key.
+    // An update may stop an instance before the launch of its replacement fails for lack of the
+    // key.
     if !found.versions.is_empty() {
         let status = master.secrets_status().await?;
         if status.key() == KeyState::Wrong {
@@ -73,7 +75,8 @@ async fn find(master: &Master, query: &SecretQuery) -> Result<FoundSecrets, Look
     Ok(found)
 }
 
-/// Completes a plan. The caller must be authorized for the plan, because the result reveals which secrets exist.
+/// Completes a plan. The caller must be authorized for the plan, because the result reveals which
+/// secrets exist.
 pub(super) fn pin(
     call: &Call,
     plan: &mut Plan,
@@ -97,7 +100,8 @@ pub(super) fn pin(
             }
             plan.pin_secrets(&found)?;
         }
-        // A master may accept a framework without credentials, whose apps must keep working with the agents' secrets.
+        // A master may accept a framework without credentials, whose apps must keep working with
+        // the agents' secrets.
         Err(error) if error.is_denial() => {
             plan.warnings.push(format!("the scheduler may not check or pin the secrets: {error}"))
         }
@@ -107,7 +111,8 @@ pub(super) fn pin(
     Ok(())
 }
 
-/// A caller who may remove the role's secrets also learns that hidden apps use them, but not the ids of those apps.
+/// A caller who may remove the role's secrets also learns that hidden apps use them, but not the
+/// ids of those apps.
 pub(super) fn uses(state: &State, call: &Call) -> Reply {
     let role = call.parameter("role").unwrap_or_else(|| state.settings.default_role.clone());
     let may_remove = call.caller.may(Action::ManageSecrets, Some(&role));

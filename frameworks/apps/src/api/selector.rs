@@ -8,8 +8,9 @@ use mezzo_apps_model::Labels;
 /// Maximum number of conditions. Each is checked against each app.
 const CONDITIONS_MAX: usize = 64;
 
-/// Conditions that must all hold, such as `public, tier==web, zone notin (a, b)`. As in Marathon, every condition
-/// requires its label to exist. A backslash escapes characters other than letters, digits, `.`, `-` and `_`.
+/// Conditions that must all hold, such as `public, tier==web, zone notin (a, b)`. As in Marathon,
+/// every condition requires its label to exist. A backslash escapes characters other than letters,
+/// digits, `.`, `-` and `_`.
 #[derive(Debug)]
 pub struct LabelSelector(Vec<Condition>);
 

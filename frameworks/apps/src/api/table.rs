@@ -1,5 +1,5 @@
-//! Finds the handler of a request. Ids contain slashes and may be followed by further segments, which axum's router
-//! cannot express.
+//! Finds the handler of a request. Ids contain slashes and may be followed by further segments,
+//! which axum's router cannot express.
 
 use http::Method;
 use mezzo_apps_model::routing::{ENDPOINTS_PATH, REPORTS_PATH};
@@ -15,7 +15,8 @@ use crate::leader::State;
 #[derive(Clone, Copy)]
 pub(super) enum Handler {
     Read(fn(&State, &Call) -> Reply),
-    /// Runs in the leader's loop, and needs a master. May run again if it plans a change; see `secrets`.
+    /// Runs in the leader's loop, and needs a master. May run again if it plans a change; see
+    /// `secrets`.
     Write(fn(&mut State, &mut Call) -> Reply),
     /// Runs in the leader's loop, so that no event is lost after a snapshot.
     Stream(fn(&mut State, &Call) -> Reply),
@@ -23,13 +24,15 @@ pub(super) enum Handler {
     Explain,
     /// Also asks the master.
     Network,
-    /// Like `Read`, but responds when the routers have caught up, so that the routes of an ended deployment work.
+    /// Like `Read`, but responds when the routers have caught up, so that the routes of an ended
+    /// deployment work.
     Routed(fn(&State, &Call) -> Reply),
     /// Takes the report of a router, outside the leader's loop.
     Report,
 }
 
-/// The first match counts. `APP` stands for at least one segment, `GROUP` for any number, and `ITEM` for exactly one.
+/// The first match counts. `APP` stands for at least one segment, `GROUP` for any number, and
+/// `ITEM` for exactly one.
 const ENDPOINTS: &[(&str, &str, Handler)] = &[
     ("GET", "/v2/apps", Read(apps::list)),
     ("POST", "/v2/apps", Write(apps::create)),

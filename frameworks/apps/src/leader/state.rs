@@ -35,7 +35,8 @@ pub(crate) struct State {
     pub(crate) subscribers: Subscribers,
     /// True if routers must confirm the updates since the last checkpoint.
     pub(crate) needs_checkpoint: bool,
-    /// True from a restore of the masters until the subscribers have been told that the recovery has ended.
+    /// True from a restore of the masters until the subscribers have been told that the recovery
+    /// has ended.
     pub(crate) is_recovering: bool,
     /// The agents whose tasks the core has seen since a restore of the masters.
     pub(crate) verified_hosts: BTreeSet<String>,
@@ -174,7 +175,8 @@ impl State {
         self.subscribers.send_endpoints(id, || endpoints::update(&self.core, id));
     }
 
-    /// Stores and orders certificates for the routes of this round, and sends the changes to the routers.
+    /// Stores and orders certificates for the routes of this round, and sends the changes to the
+    /// routers.
     pub(super) async fn update_certificates(&mut self, term: &mut Term) -> Result<(), StateError> {
         let now = self.now().into();
         let certificates = &mut self.certificates;

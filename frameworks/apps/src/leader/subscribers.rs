@@ -20,11 +20,13 @@ use tokio::time::timeout;
 use crate::api::{ApiError, Permissions};
 use crate::view::{Audience, Notification};
 
-/// Maximum number of streams, in total and for one principal. The loop checks each event against each stream.
+/// Maximum number of streams, in total and for one principal. The loop checks each event against
+/// each stream.
 const STREAMS_MAX: usize = 1024;
 const STREAMS_PER_PRINCIPAL: usize = 256;
 
-/// Maximum size of the unread events of a stream; enough for the start of 5,000 instances. Streams share their events.
+/// Maximum size of the unread events of a stream; enough for the start of 5,000 instances. Streams
+/// share their events.
 const BACKLOG_BYTES: usize = 16 << 20;
 
 /// The content of a stream.
@@ -33,7 +35,8 @@ pub(crate) enum Topic {
     /// Marathon's events of these types, or of all types if the list is empty.
     Events(Vec<String>),
     Endpoints,
-    /// The routes of all apps, with checkpoints. A confidential stream also has the certificates and their keys.
+    /// The routes of all apps, with checkpoints. A confidential stream also has the certificates
+    /// and their keys.
     Router {
         is_confidential: bool,
     },
@@ -51,7 +54,8 @@ struct Subscriber {
     caller: Caller,
     ip: Option<IpAddr>,
     topic: Topic,
-    /// Bounded by `room`, which has a permit for each byte. `room` is closed when the subscriber falls behind.
+    /// Bounded by `room`, which has a permit for each byte. `room` is closed when the subscriber
+    /// falls behind.
     queue: mpsc::UnboundedSender<(Bytes, OwnedSemaphorePermit)>,
     room: Arc<Semaphore>,
 }
@@ -76,7 +80,8 @@ impl Subscribers {
         Self { all: Vec::new(), counts: Budget::shared(STREAMS_MAX, STREAMS_PER_PRINCIPAL) }
     }
 
-    /// Opens a stream that begins with `snapshot`. The stream ends with the leadership, or if its reader falls behind.
+    /// Opens a stream that begins with `snapshot`. The stream ends with the leadership, or if its
+    /// reader falls behind.
     pub(crate) fn add(
         &mut self,
         caller: &Caller,

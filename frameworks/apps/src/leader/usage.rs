@@ -19,7 +19,8 @@ use tokio::time::{Instant, timeout};
 
 /// Time after which an agent is left out of a reading.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
-/// Minimum time between two lists of all agents, while an agent does not answer at its known address.
+/// Minimum time between two lists of all agents, while an agent does not answer at its known
+/// address.
 const RELIST_INTERVAL: Duration = Duration::from_secs(300);
 /// Number of agents that are asked at once.
 const CONCURRENCY: usize = 64;
@@ -142,7 +143,8 @@ impl Agents {
     }
 }
 
-/// Reconnects at once if the connection fails. Tokens for agents expire, and each gap in the data delays scaling down.
+/// Reconnects at once if the connection fails. Tokens for agents expire, and each gap in the data
+/// delays scaling down.
 async fn read(
     master: Master,
     agent: Option<get_agents::Agent>,

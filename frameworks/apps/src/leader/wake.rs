@@ -10,7 +10,8 @@ use tokio::time::Instant;
 use super::State;
 use crate::endpoints;
 
-/// Time for which a failure explains why an app has no instance. It equals the default of the longest launch delay.
+/// Time for which a failure explains why an app has no instance. It equals the default of the
+/// longest launch delay.
 const FAILURE_AGE_MAX: Duration = Duration::from_secs(300);
 
 impl State {

@@ -15,7 +15,8 @@ use super::traffic::Counters;
 const SILENCE_MAX: Duration = REPORT_INTERVAL.saturating_mul(3);
 /// Time for which a silent router stays listed.
 const LISTED_MAX: Duration = Duration::from_secs(3600);
-/// Maximum number of processes of one principal, including the ended processes that are still listed.
+/// Maximum number of processes of one principal, including the ended processes that are still
+/// listed.
 const PROCESSES_MAX: usize = 64;
 /// Maximum concurrency that counts for a route of one router. It keeps the sums finite.
 const CONCURRENCY_MAX: f64 = 1e9;
@@ -50,7 +51,8 @@ pub(crate) struct Fleet {
     checkpoint: Checkpoint,
     /// The time by which the routers of the previous leader should have reported.
     gathered_at: Option<Instant>,
-    /// The processes by principal, so that a router cannot displace the reports of another router. The latest report comes last.
+    /// The processes by principal, so that a router cannot displace the reports of another router.
+    /// The latest report comes last.
     processes: BTreeMap<Option<String>, Vec<Process>>,
     pub(crate) counters: Counters,
     sleeping: BTreeSet<PathId>,
@@ -102,8 +104,8 @@ impl Fleet {
         processes.push(Process { report, reported_at: now, concurrency });
     }
 
-    /// Returns `None` if all live routers have applied `wanted` and have no requests to `backends`. Otherwise returns
-    /// the time at which that becomes true without further reports.
+    /// Returns `None` if all live routers have applied `wanted` and have no requests to `backends`.
+    /// Otherwise returns the time at which that becomes true without further reports.
     pub(super) fn blocked_until(
         &self,
         now: Instant,
@@ -121,7 +123,8 @@ impl Fleet {
         deadlines.chain(self.gathered_at).max().filter(|deadline| *deadline > now)
     }
 
-    /// Returns the latest report of each router that has not been stopped, and whether the router still reports.
+    /// Returns the latest report of each router that has not been stopped, and whether the router
+    /// still reports.
     pub(crate) fn routers(&self, now: Instant) -> Vec<(Report, bool)> {
         let processes = self.latest_processes(now).into_iter();
         processes.map(|process| (process.report.clone(), process.is_live(now))).collect()

@@ -11,7 +11,8 @@ const INTERVAL_SECS: u64 = 10;
 /// Number of complete intervals that are kept: 15 minutes. Longer histories belong in Prometheus.
 const INTERVALS_MAX: u64 = 90;
 
-/// The intervals that had traffic, with their numbers, oldest first. All routes count `elapsed` from the same time.
+/// The intervals that had traffic, with their numbers, oldest first. All routes count `elapsed`
+/// from the same time.
 #[derive(Default)]
 pub(super) struct History(VecDeque<(u64, Interval)>);
 
@@ -81,7 +82,8 @@ impl Interval {
         }
     }
 
-    /// Estimates the latency of the response with a positive `rank`, assuming an even spread within its bucket.
+    /// Estimates the latency of the response with a positive `rank`, assuming an even spread within
+    /// its bucket.
     fn latency_ms_at(&self, mut rank: f64) -> f64 {
         let mut lower = 0.0;
         for (upper, count) in

@@ -9,7 +9,8 @@ use tokio::time::Instant;
 
 use super::history::History;
 
-/// Counters exist only while an app has their route. That bounds the memory, and hides them from the next owner.
+/// Counters exist only while an app has their route. That bounds the memory, and hides them from
+/// the next owner.
 #[derive(Default)]
 pub(crate) struct Counters {
     by_app: BTreeMap<PathId, Vec<RouteKey>>,

@@ -24,7 +24,8 @@ pub(crate) struct Registration {
 }
 
 impl Registration {
-    /// Updates the former account if the authority still knows it, and otherwise creates an account.
+    /// Updates the former account if the authority still knows it, and otherwise creates an
+    /// account.
     pub(crate) async fn run(self, master: &Master) -> Result<Account, AcmeError> {
         // The library panics on an invalid URL.
         let directory = &self.settings.directory;

@@ -73,7 +73,8 @@ impl Driver {
         }
         let updates = core.handle_timeout(now);
         match store(core, term).await {
-            // Ending the term would stop all apps' deployments, and the next leader would fail in the same way.
+            // Ending the term would stop all apps' deployments, and the next leader would fail in
+            // the same way.
             Err(error @ (StateError::Key(_) | StateError::TooLarge(_))) => {
                 tracing::error!(%error, "could not store certificates");
                 core.set_suspension(Some(error.to_string()));
@@ -98,7 +99,8 @@ impl Driver {
         });
     }
 
-    /// Ends the suspension unless the leading master has the wrong key. Records that stay unreadable have a lost key.
+    /// Ends the suspension unless the leading master has the wrong key. Records that stay
+    /// unreadable have a lost key.
     async fn try_resume(&mut self, core: &mut Certificates, term: &Term) -> Result<(), StateError> {
         let answer = timeout(CHECK_TIMEOUT, term.master.secrets_status()).await;
         if !matches!(answer, Ok(Ok(status)) if status.key() == KeyState::Ready) {

@@ -1,4 +1,5 @@
-//! Checks certificates with the routers' own code, so that the scheduler accepts only what they can serve.
+//! Checks certificates with the routers' own code, so that the scheduler accepts only what they can
+//! serve.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

@@ -1,4 +1,5 @@
-//! The HTTPS client of the ACME library. The library's own client would verify chains without a limit on the CPU time.
+//! The HTTPS client of the ACME library. The library's own client would verify chains without a
+//! limit on the CPU time.
 
 use std::time::Duration;
 

@@ -53,7 +53,8 @@ fn is_pod(plan: &Plan, id: &PathId) -> bool {
         .is_some_and(|change| change.old.iter().chain(&change.new).any(|app| app.is_pod()))
 }
 
-/// Returns the results of an app's readiness checks. As in Marathon, they are reported only during a deployment.
+/// Returns the results of an app's readiness checks. As in Marathon, they are reported only during
+/// a deployment.
 pub(super) fn readiness(core: &Scheduler, app: &PathId) -> Vec<ReadinessResult> {
     if core.deployment_of(app).is_none() {
         return Vec::new();

@@ -54,7 +54,8 @@ fn summary(offers: &OfferStatistics) -> Value {
     }))
 }
 
-/// Lists for each reason how many offers were left after the previous reasons, and how many of them were declined.
+/// Lists for each reason how many offers were left after the previous reasons, and how many of them
+/// were declined.
 fn funnel(mut remaining: u64, count: impl Fn(&str) -> u64) -> Value {
     let mut steps = Vec::new();
     for reason in REASONS {

@@ -61,7 +61,8 @@ impl RouteView<'_> {
         self.example.http_ports.first().copied()
     }
 
-    /// Returns the routes of an app in the order of its definition, with the unpublished routes last.
+    /// Returns the routes of an app in the order of its definition, with the unpublished routes
+    /// last.
     pub(crate) fn of_app(&self, id: &PathId) -> Vec<AppRoute> {
         let connected = self.connected().count();
         let published = self.state.core.catalog().published_routes(id);
@@ -76,7 +77,8 @@ impl RouteView<'_> {
         routes.collect()
     }
 
-    /// Returns the routes of these apps with their backends and their traffic. A shared route appears once.
+    /// Returns the routes of these apps with their backends and their traffic. A shared route
+    /// appears once.
     pub(crate) fn of_apps<'b>(&self, ids: impl Iterator<Item = &'b PathId>) -> Vec<RouteStatus> {
         let mut published = BTreeMap::new();
         let mut unpublished = Vec::new();

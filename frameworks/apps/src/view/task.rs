@@ -45,7 +45,8 @@ pub(super) fn ip_addresses(instance: &Instance) -> Value {
         .collect()
 }
 
-/// The agent reports one result for all checks. Clients expect a result for each check, so it is repeated.
+/// The agent reports one result for all checks. Clients expect a result for each check, so it is
+/// repeated.
 fn health(instance: &Instance) -> Vec<Value> {
     let health = &instance.task.health;
     let Some(alive) = health.healthy else { return Vec::new() };
@@ -82,7 +83,8 @@ pub(super) fn volumes(instance: &Instance) -> Value {
     volumes.collect()
 }
 
-/// Returns a line for each service port, with the app, the port and the running tasks' addresses, separated by tabs.
+/// Returns a line for each service port, with the app, the port and the running tasks' addresses,
+/// separated by tabs.
 pub(crate) fn tasks_as_text(core: &Scheduler, app: &App) -> String {
     let running =
         || core.instances(&app.id).filter(|instance| instance.task.state == TaskState::TaskRunning);

@@ -1,4 +1,5 @@
-//! Routes as a dynamic configuration of Traefik 3. Traefik refuses empty sections, so they exist only when used.
+//! Routes as a dynamic configuration of Traefik 3. Traefik refuses empty sections, so they exist
+//! only when used.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +9,8 @@ use serde_json::{Value, json};
 
 const REDIRECT: &str = "redirect-to-https";
 
-/// Returns the configuration for `apps`. `resolver` names the resolver of Traefik that orders certificates.
+/// Returns the configuration for `apps`. `resolver` names the resolver of Traefik that orders
+/// certificates.
 pub(crate) fn traefik(apps: impl Iterator<Item = Endpoints>, resolver: Option<&str>) -> Value {
     // Traefik ignores an empty configuration, so this entry also lets it drop the last route.
     let redirect = json!({ "redirectScheme": { "scheme": "https", "permanent": true } });
@@ -25,7 +27,8 @@ pub(crate) fn traefik(apps: impl Iterator<Item = Endpoints>, resolver: Option<&s
     config
 }
 
-/// Joins the backends of shared routes. Traefik does not probe backends, so it gets suspects only as the last resort.
+/// Joins the backends of shared routes. Traefik does not probe backends, so it gets suspects only
+/// as the last resort.
 fn merge(apps: impl Iterator<Item = Endpoints>) -> Vec<Rule> {
     let mut rules = BTreeMap::new();
     let mut suspects = BTreeSet::new();

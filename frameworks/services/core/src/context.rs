@@ -21,7 +21,8 @@ pub(crate) type Services = BTreeMap<String, Service>;
 pub(crate) struct Context {
     pub config: Config,
     pub now: Now,
-    /// The framework's first id and its current id, which differ after a teardown. Reservations carry the first id.
+    /// The framework's first id and its current id, which differ after a teardown. Reservations
+    /// carry the first id.
     pub framework_ids: Option<[FrameworkId; 2]>,
     /// All services, except the service that is being changed.
     pub services: Services,
@@ -40,7 +41,8 @@ pub(crate) struct Context {
     /// The demands of the services, by name.
     pub demands: StatedDemands<String>,
     pub effects: VecDeque<Effect>,
-    /// The earliest deadline that the service waits for, or `u64::MAX`. Not a `Cell`, because readers share the scheduler.
+    /// The earliest deadline that the service waits for, or `u64::MAX`. Not a `Cell`, because
+    /// readers share the scheduler.
     pub wake_at_ns: AtomicU64,
 }
 
@@ -69,7 +71,8 @@ impl Context {
         self.effects.push_back(Effect::Call(call));
     }
 
-    /// Returns whether a monotonic deadline has passed. If not, the service settles again at that time.
+    /// Returns whether a monotonic deadline has passed. If not, the service settles again at that
+    /// time.
     pub fn is_due(&self, deadline_ns: u64) -> bool {
         let is_due = self.now.reached(deadline_ns);
         if !is_due {

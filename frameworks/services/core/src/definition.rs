@@ -33,7 +33,8 @@ pub(crate) struct Definition {
     /// The passwords that have a second value.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub rotations: BTreeMap<String, Rotation>,
-    /// The passwords that a rollback has dropped. The data may still contain them, so the next update reuses them.
+    /// The passwords that a rollback has dropped. The data may still contain them, so the next
+    /// update reuses them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub dropped_passwords: Values,
     /// Has its own record, because it rarely changes.
@@ -124,7 +125,8 @@ impl Definition {
         all.filter(|(_, value)| !value.is_empty())
     }
 
-    /// Returns the variables that do not depend on a node. `endpoint` looks up an endpoint of a used service.
+    /// Returns the variables that do not depend on a node. `endpoint` looks up an endpoint of a
+    /// used service.
     pub fn scope<'a>(
         &self,
         nodes: impl Iterator<Item = &'a Node>,
@@ -160,7 +162,8 @@ impl Definition {
         context! { node => Serde(self.view(node)), parameters => Serde(parameters), ..scope.clone() }
     }
 
-    /// Returns a node's ports. A port that an update adds is 0 until the node starts with that update.
+    /// Returns a node's ports. A port that an update adds is 0 until the node starts with that
+    /// update.
     fn ports(&self, node: &Node) -> BTreeMap<String, u16> {
         let mut ports = node.ports.clone();
         for name in self.type_of(node).ports.keys() {

@@ -12,7 +12,8 @@ use crate::package::{default_image, text_of};
 use crate::plan::Origin;
 use crate::{Command, Error, Package, ParameterType, PasswordError, Service, ValueError, Values};
 
-/// Maximum length of a chain of services that use each other. Rendering follows the chain recursively.
+/// Maximum length of a chain of services that use each other. Rendering follows the chain
+/// recursively.
 const USES_DEPTH_MAX: usize = 4;
 
 /// Maximum length of a service's name, which shares a DNS label with the name of a node.
@@ -227,7 +228,8 @@ impl Drafter<'_> {
         }
         check_successor(&before.package, &package, &dropped)?;
         service.definition_mut().dropped_passwords.extend(dropped);
-        // A dropped link stays dropped, because an unrelated service may have the joined service's name by now.
+        // A dropped link stays dropped, because an unrelated service may have the joined service's
+        // name by now.
         for (name, parameter) in package.parameters_of(ParameterType::Service) {
             if !parameter.inherit.is_empty() {
                 parameters.remove(name);
@@ -282,7 +284,8 @@ impl Drafter<'_> {
             if parameter.default.is_some() || is_named {
                 continue;
             }
-            // Another team may have taken the name. Its service would get this service's data, and could supply its software.
+            // Another team may have taken the name. Its service would get this service's data, and
+            // could supply its software.
             if self.find(&name).is_some_and(|found| found.definition().text("role", None) != role) {
                 return Err(Error::Exists(name));
             }
@@ -369,7 +372,8 @@ fn keeps_release(changes: &Changes, package: &Package) -> bool {
 
 /// The new package may only lack the passwords in `saved`.
 fn check_successor(current: &Package, new: &Package, saved: &Values) -> Result<(), Error> {
-    // Under another type, the status would show a password. A dropped password would be lost for a rollback.
+    // Under another type, the status would show a password. A dropped password would be lost for a
+    // rollback.
     let keeps_passwords = current.parameters_of(ParameterType::Password).all(|(name, _)| {
         saved.contains_key(name)
             || new.parameters_of(ParameterType::Password).any(|(other, _)| other == name)
@@ -382,7 +386,8 @@ fn check_successor(current: &Package, new: &Package, saved: &Values) -> Result<(
     }
 }
 
-/// Refuses a new package that lowers a node count by itself, because removing a node deletes its volume.
+/// Refuses a new package that lowers a node count by itself, because removing a node deletes its
+/// volume.
 fn check_counts(before: &Definition, after: &Definition, given: &Values) -> Result<(), Error> {
     for (name, kind) in &after.package.spec.nodes {
         let count = before.package.spec.nodes.get(name).map_or(0, |kind| before.count(kind));

@@ -1,4 +1,5 @@
-//! The ids of services, volumes, operations and tasks. Each id has a fixed text, which records and agents store.
+//! The ids of services, volumes, operations and tasks. Each id has a fixed text, which records and
+//! agents store.
 
 use std::fmt;
 use std::str::FromStr;
@@ -52,7 +53,8 @@ pub(crate) struct TaskName<'a> {
 
 impl ServiceId {
     pub fn volume(self, serial: u64) -> VolumeId {
-        // A restore raises the serial number to the Unix time, which fits 32 bits until the year 2106.
+        // A restore raises the serial number to the Unix time, which fits 32 bits until the
+        // year 2106.
         VolumeId { serial: serial as u32, service_tail: tail(self.0) }
     }
 

@@ -48,13 +48,14 @@ pub enum Command {
     Update(Changes),
     /// Returns to the last configuration that worked, and keeps the numbers of nodes.
     Rollback,
-    /// Ends the hold after a restore of the masters. `executors` is the master's answer to GET_EXECUTORS. `force` lets
-    /// nodes start on empty volumes.
+    /// Ends the hold after a restore of the masters. `executors` is the master's answer to
+    /// GET_EXECUTORS. `force` lets nodes start on empty volumes.
     Adopt {
         executors: Vec<Executor>,
         force: bool,
     },
-    /// Stops all nodes. `data` also deletes the volumes. `force` stops waiting for an earlier deletion of the volumes.
+    /// Stops all nodes. `data` also deletes the volumes. `force` stops waiting for an earlier
+    /// deletion of the volumes.
     Delete {
         data: bool,
         force: bool,
@@ -77,10 +78,12 @@ pub enum Command {
     },
 }
 
-/// I/O for the shell. The shell finishes each `Persist` before it continues, and before it answers requests.
+/// I/O for the shell. The shell finishes each `Persist` before it continues, and before it answers
+/// requests.
 #[derive(Clone, Debug)]
 pub enum Effect {
-    /// Writes or deletes keys atomically. If that fails, the shell must restore a new scheduler from the store.
+    /// Writes or deletes keys atomically. If that fails, the shell must restore a new scheduler
+    /// from the store.
     Persist(Vec<(String, Option<Vec<u8>>)>),
     /// Sends a call. The scheduler recovers from lost calls by itself.
     Call(v1::scheduler::Call),

@@ -122,7 +122,8 @@ pub(crate) fn servers(
     Ok(group)
 }
 
-/// Estimates the size of a group without building it. Each sidecar repeats the server's files, variables and downloads.
+/// Estimates the size of a group without building it. Each sidecar repeats the server's files,
+/// variables and downloads.
 fn group_bytes(kind: &NodeType, setup: &Setup) -> usize {
     let entries = setup.env.iter().chain(&setup.files);
     let repeated: usize = entries.map(|(name, text)| ENTRY_BYTES + name.len() + text.len()).sum();
@@ -146,8 +147,8 @@ pub(crate) fn hook(
     Blueprint { role: TaskRole::Hook, demand: hook_demand(sizes), info }
 }
 
-/// Returns the guaranteed CPU share of a sidecar or hook: a tenth of the server's share, so that a gate finishes
-/// beside a busy server. All tasks may also use idle CPUs.
+/// Returns the guaranteed CPU share of a sidecar or hook: a tenth of the server's share, so that a
+/// gate finishes beside a busy server. All tasks may also use idle CPUs.
 fn helper_cpus(sizes: &Sizes) -> Scalar {
     Scalar::from_thousandths(sizes.cpus.thousandths() / 10).max(HELPER_CPUS_MIN)
 }
@@ -229,7 +230,8 @@ fn file(path: &str, content: v1::Secret) -> v1::Volume {
     let source = v1::volume::Source {
         r#type: Some(source::Type::Secret as i32),
         secret: Some(content),
-        // The default in an image is 0444, but Java refuses a JMX password file that other users can read.
+        // The default in an image is 0444, but Java refuses a JMX password file that other users
+        // can read.
         file_mode: Some(0o400),
         ..Default::default()
     };

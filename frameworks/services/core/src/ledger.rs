@@ -1,4 +1,5 @@
-//! The shares of the top-level roles in the number of services, in the framework's list of roles, and in the storage.
+//! The shares of the top-level roles in the number of services, in the framework's list of roles,
+//! and in the storage.
 
 use std::collections::BTreeMap;
 
@@ -12,12 +13,12 @@ use crate::{Error, Service};
 
 /// Maximum number of services. Each has a role, and the master allows a framework 1000 roles.
 const SERVICES_MAX: usize = 512;
-/// Maximum size of all records. A failed write ends the leadership, so this stays well below the masters' 256 MiB for a
-/// principal, and fits into their store beside the apps.
+/// Maximum size of all records. A failed write ends the leadership, so this stays well below the
+/// masters' 256 MiB for a principal, and fits into their store beside the apps.
 const STORED_BYTES_MAX: usize = 128 << 20;
 
-/// The amounts that a service is charged. They depend on its definition and its nodes, but not on its tasks and plans, so
-/// a service that was admitted can always run.
+/// The amounts that a service is charged. They depend on its definition and its nodes, but not on
+/// its tasks and plans, so a service that was admitted can always run.
 pub(crate) struct Footprint {
     pub role: String,
     pub record_bytes: usize,
@@ -55,7 +56,8 @@ impl Ledger {
         }
     }
 
-    /// Charges the current state of a service, even beyond the limits. `None` stands for a service that is gone.
+    /// Charges the current state of a service, even beyond the limits. `None` stands for a service
+    /// that is gone.
     pub fn update(&mut self, name: &str, service: Option<&Service>) {
         if let Some(old) = self.by_service.remove(name) {
             let tenant = old.tenant();
@@ -72,7 +74,8 @@ impl Ledger {
         }
     }
 
-    /// Checks the record of an existing service. Only a service that is older than the limit can fail.
+    /// Checks the record of an existing service. Only a service that is older than the limit can
+    /// fail.
     pub fn check_existing_record(&self, name: &str) -> Result<(), SizeError> {
         self.by_service.get(name).map_or(Ok(()), Footprint::check_record)
     }
@@ -87,7 +90,8 @@ impl Ledger {
         new.check_record().map_err(Error::LargeRecord)
     }
 
-    /// Checks the amounts that a service and its new dependencies, which have the same top-level role, add to that role.
+    /// Checks the amounts that a service and its new dependencies, which have the same top-level
+    /// role, add to that role.
     pub fn check_shares(&self, service: &Service, dependencies: &[Service]) -> Result<(), Error> {
         let mut services = 0;
         let mut listed_bytes = 0;

@@ -1,4 +1,5 @@
-//! The service scheduler as a state machine without I/O. It names no system: packages describe the systems.
+//! The service scheduler as a state machine without I/O. It names no system: packages describe the
+//! systems.
 //!
 //! | Module | Contents |
 //! |---|---|
@@ -14,8 +15,9 @@
 //! | `records`, `unmanaged` | the stored form of the services, and the tasks of services without a readable record |
 //! | [`api`] | the bodies of requests and responses |
 //!
-//! Each input changes a service's state. The service then *settles*: it carries out actions until each step waits.
-//! The state is stored before any resulting call is sent, so a new scheduler continues at the same action.
+//! Each input changes a service's state. The service then *settles*: it carries out actions until
+//! each step waits. The state is stored before any resulting call is sent, so a new scheduler
+//! continues at the same action.
 
 mod action;
 pub mod api;

@@ -42,7 +42,8 @@ pub(crate) struct Node {
     pub mode: Mode,
     pub goal: Goal,
     pub volume: Option<Volume>,
-    /// The empty volume that a replacement has reserved. The node keeps `volume` until it has stopped.
+    /// The empty volume that a replacement has reserved. The node keeps `volume` until it has
+    /// stopped.
     #[serde(default)]
     pub replacement: Option<Volume>,
     /// The volume before the latest replacement.
@@ -119,7 +120,8 @@ pub(crate) struct Claim {
     pub operation: Operation,
     /// True while hooks prepare a stop, which may make the server exit by itself.
     pub expects_exit: bool,
-    /// True if no node was unreachable when the gate passed, so that an unreachable node voids its result.
+    /// True if no node was unreachable when the gate passed, so that an unreachable node voids its
+    /// result.
     #[serde(default)]
     pub needs_all_reachable: bool,
 }
@@ -175,7 +177,8 @@ impl Node {
         self.volume.as_ref().filter(|volume| volume.stage != Stage::Requested)
     }
 
-    /// Returns the volume that gives the node its address. A node stays visible to its peers during a replacement.
+    /// Returns the volume that gives the node its address. A node stays visible to its peers during
+    /// a replacement.
     pub fn location(&self) -> Option<&Volume> {
         self.created_volume().or(self.previous.as_ref())
     }
@@ -193,7 +196,8 @@ impl Node {
         self.volume.as_ref().is_some_and(|volume| volume.stage == Stage::Initialized)
     }
 
-    /// Returns whether the node has never run a server, so that it has no data and its peers have never seen it.
+    /// Returns whether the node has never run a server, so that it has no data and its peers have
+    /// never seen it.
     pub fn is_blank(&self) -> bool {
         !self.is_initialized() && self.mode != Mode::Replace
     }
@@ -219,7 +223,8 @@ impl Node {
         self.condition.suspicion.is_some()
     }
 
-    /// Returns whether the server's state is current, and not just remembered from before a failover.
+    /// Returns whether the server's state is current, and not just remembered from before a
+    /// failover.
     pub fn is_confirmed(&self) -> bool {
         self.server().is_none_or(|(_, task)| task.is_confirmed)
     }
@@ -276,7 +281,8 @@ impl Node {
         self.is_leaving && matches!(self.mode, Mode::Bootstrap | Mode::Join)
     }
 
-    /// Makes the node start with the newest release, which has the given number. Ends a server that it affects.
+    /// Makes the node start with the newest release, which has the given number. Ends a server that
+    /// it affects.
     pub fn apply(&mut self, number: u64) {
         if self.is_outdated() {
             self.applied.has_worked = false;

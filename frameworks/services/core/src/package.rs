@@ -26,7 +26,8 @@ use crate::{Error, PackageError, ValueError};
 
 const MANIFEST: &str = "package.yaml";
 
-/// Limits of a package. Each task gets the package as secret files, for which agents have a limit of 512 KiB.
+/// Limits of a package. Each task gets the package as secret files, for which agents have a limit
+/// of 512 KiB.
 const BYTES_MAX: usize = 256 << 10;
 const FILES_MAX: usize = 64;
 
@@ -238,8 +239,8 @@ impl Package {
         }
     }
 
-    /// Returns an error in the manifest. The YAML parser keeps no positions, so this searches for each key or value
-    /// of `path` after the previous one.
+    /// Returns an error in the manifest. The YAML parser keeps no positions, so this searches for
+    /// each key or value of `path` after the previous one.
     pub(crate) fn error(&self, path: &[&str], message: impl Display) -> PackageError {
         self.error_at(path, format!("{}: {message}", path.join(".")))
     }

@@ -112,14 +112,15 @@ pub(crate) struct Step {
     /// True if the step has last failed because its server did not start.
     #[serde(default)]
     pub has_failed_start: bool,
-    /// The node on which the step's task has ended without success, and the time until which the step is blamed for
-    /// a crash of that node.
+    /// The node on which the step's task has ended without success, and the time until which the
+    /// step is blamed for a crash of that node.
     #[serde(skip)]
     pub blame: Option<(String, u64)>,
     /// The node on which the first action waits to be launched.
     #[serde(skip)]
     pub host: Option<String>,
-    /// The reservation for which the step waits. Before its commit, such a step lets other plans go ahead.
+    /// The reservation for which the step waits. Before its commit, such a step lets other plans go
+    /// ahead.
     #[serde(skip)]
     pub shortage: Option<Shortage>,
     #[serde(skip)]
@@ -182,7 +183,8 @@ impl Plan {
         self.steps().any(|step| step.state == state)
     }
 
-    /// Returns whether other plans must wait. A plan that waits at a gate or for resources lets them go ahead.
+    /// Returns whether other plans must wait. A plan that waits at a gate or for resources lets
+    /// them go ahead.
     pub fn holds_turn(&self) -> bool {
         self.steps().any(|step| step.is_committed || step.attempt.is_some() || step.host.is_some())
     }
@@ -232,7 +234,8 @@ impl Step {
         }
     }
 
-    /// Records why the step cannot continue. Before its commit, the step gives up its turn and starts over.
+    /// Records why the step cannot continue. Before its commit, the step gives up its turn and
+    /// starts over.
     pub fn wait(&mut self, reason: String) {
         self.message = reason;
         if !self.is_committed {

@@ -9,8 +9,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 /// The exit code with which `ready` reports a leader.
 const EXIT_LEADER: i32 = 10;
 
-/// A pod holds its node's volume until its last task ends. Its first group is the server with its sidecars, or a
-/// hook of a stopped node. Hooks join the pod of a running server.
+/// A pod holds its node's volume until its last task ends. Its first group is the server with its
+/// sidecars, or a hook of a stopped node. Hooks join the pod of a running server.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Pod {
     #[serde(serialize_with = "serialize_executor", deserialize_with = "deserialize_executor")]

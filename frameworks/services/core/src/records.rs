@@ -1,4 +1,5 @@
-//! The records in the masters' store. `tests/engine/records.jsonl` has samples that every version must read.
+//! The records in the masters' store. `tests/engine/records.jsonl` has samples that every version
+//! must read.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,11 +17,13 @@ pub(crate) const FRAMEWORK_KEY: &str = "framework";
 /// Exists if the masters were ever restored from a backup. Its value is not read.
 pub(crate) const RESTORED_KEY: &str = "restored";
 
-/// Prefix of the keys of the records that contain passwords. The name of a service follows each prefix.
+/// Prefix of the keys of the records that contain passwords. The name of a service follows each
+/// prefix.
 pub const SERVICE_PREFIX: &str = "service/";
 const PACKAGE_PREFIX: &str = "package/";
 
-/// Marks a service that was unreadable at a restore, and that must be held once it is readable. Its value is not read.
+/// Marks a service that was unreadable at a restore, and that must be held once it is readable. Its
+/// value is not read.
 pub(crate) const HOLD_PREFIX: &str = "hold/";
 
 pub(crate) type Records = BTreeMap<String, Vec<u8>>;
@@ -50,7 +53,8 @@ impl ServiceRecords {
         ServiceRecords { service: Some(encode(service)), packages }
     }
 
-    /// Makes the service's own record differ from every state of the service, so that the record is written again.
+    /// Makes the service's own record differ from every state of the service, so that the record is
+    /// written again.
     pub fn invalidate(&mut self) {
         self.service = Some(Vec::new());
     }
@@ -73,7 +77,8 @@ impl ServiceRecords {
     }
 }
 
-/// A service whose records cannot be read. The scheduler leaves its tasks, volumes and records alone.
+/// A service whose records cannot be read. The scheduler leaves its tasks, volumes and records
+/// alone.
 pub(crate) struct Unreadable {
     error: RestoreError,
     /// The parameters, if that part of the record is valid JSON.

@@ -63,8 +63,8 @@ impl Layout {
 }
 
 impl Release {
-    /// Returns whether the releases differ only in the set of their nodes. A node that the later release `other` adds
-    /// must have no settings of its own.
+    /// Returns whether the releases differ only in the set of their nodes. A node that the later
+    /// release `other` adds must have no settings of its own.
     pub fn equals_except_for_scale(&self, other: &Release) -> bool {
         let is_same_parameter = |(name, value): (&String, _)| {
             self.package.is_count(name) || other.parameters.get(name) == Some(value)
@@ -104,7 +104,8 @@ impl Releases {
         self.undone = None;
     }
 
-    /// Returns the last release that worked before the newest release. `has_failed` describes the current update.
+    /// Returns the last release that worked before the newest release. `has_failed` describes the
+    /// current update.
     pub fn rollback_target(&self, has_failed: bool) -> Option<u64> {
         if self.is_stable() {
             return self.previous;
@@ -113,7 +114,8 @@ impl Releases {
         if is_rolling_back && has_failed { self.undone.or(self.stable) } else { self.stable }
     }
 
-    /// Begins a rollback to the release `number`. Only a failure of this rollback leads back to the rejected release.
+    /// Begins a rollback to the release `number`. Only a failure of this rollback leads back to the
+    /// rejected release.
     pub fn return_to(&mut self, number: u64) {
         if self.is_stable() {
             self.undone = self.stable;

@@ -25,20 +25,23 @@ pub struct Scheduler {
     is_subscribed: bool,
     /// True if the master listens on loopback.
     is_local: bool,
-    /// Number of queued updates of the roles. The demands of a role must follow the update that adds the role.
+    /// Number of queued updates of the roles. The demands of a role must follow the update that
+    /// adds the role.
     queued_role_updates: usize,
     /// The next deadline of each service.
     deadlines: BTreeMap<String, u64>,
     /// The services that may differ from their records.
     changed: BTreeSet<String>,
     stored: BTreeMap<String, ServiceRecords>,
-    /// The records of forgotten services. They are deleted before a new service can store the same keys.
+    /// The records of forgotten services. They are deleted before a new service can store the same
+    /// keys.
     deletions: Batch,
     watch: Watch,
 }
 
 impl Scheduler {
-    /// Continues from the stored records, which are empty at the first start. Fails only for the framework's id.
+    /// Continues from the stored records, which are empty at the first start. Fails only for the
+    /// framework's id.
     pub fn restore(
         config: Config,
         now: Now,
@@ -125,7 +128,8 @@ impl Scheduler {
         self.cx.unreadable.get(name).is_some_and(Unreadable::is_undecryptable)
     }
 
-    /// Deletes the records of the service `name` if they are undecryptable. Its volumes stay on their agents.
+    /// Deletes the records of the service `name` if they are undecryptable. Its volumes stay on
+    /// their agents.
     pub fn forget_undecryptable(&mut self, name: &str) {
         if self.is_undecryptable(name)
             && let Some(unreadable) = self.cx.unreadable.remove(name)
@@ -198,13 +202,14 @@ impl Scheduler {
         status
     }
 
-    /// Renders the values and files for clients. Passwords are masked unless `with_secrets` is true.
+    /// Renders the values and files for clients. Passwords are masked unless `with_secrets` is
+    /// true.
     pub fn endpoints(&self, service: &Service, with_secrets: bool) -> Result<Endpoints, Error> {
         Ok(service.endpoints(&self.cx.services, with_secrets)?)
     }
 
-    /// Returns the endpoints that apps may refer to, by role and name in the secret store. A deleted service has no
-    /// such endpoints.
+    /// Returns the endpoints that apps may refer to, by role and name in the secret store. A
+    /// deleted service has no such endpoints.
     ///
     /// # Errors
     /// The service's record is unreadable, or a template fails.
@@ -215,7 +220,8 @@ impl Scheduler {
         Ok(self.service(name)?.references(&self.cx.services)?)
     }
 
-    /// Validates a command for the service `name`, and changes nothing. `random` returns secret random numbers.
+    /// Validates a command for the service `name`, and changes nothing. `random` returns secret
+    /// random numbers.
     pub fn draft(
         &self,
         name: &str,
@@ -225,7 +231,8 @@ impl Scheduler {
         self.draft_after(&[], name, command, random)
     }
 
-    /// Drafts a command as if the services `deleted` used no other service. Only a dry run may name such services.
+    /// Drafts a command as if the services `deleted` used no other service. Only a dry run may name
+    /// such services.
     ///
     /// # Errors
     /// The command is invalid, or conflicts with the state of the services.

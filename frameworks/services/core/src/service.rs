@@ -218,7 +218,8 @@ impl Service {
         if !self.is_deleted() && !self.is_frozen(cx) {
             self.settle_releases(&cx.services);
             self.trigger_plans(cx);
-            // This ends: each repetition advances a step, and a plan cannot be triggered twice at the same time.
+            // This ends: each repetition advances a step, and a plan cannot be triggered twice at
+            // the same time.
             while self.advance_plans(cx) {
                 self.trigger_plans(cx);
             }
@@ -228,7 +229,8 @@ impl Service {
         self.kill_unwanted_tasks(cx);
     }
 
-    /// Renders the values and files for clients. Passwords are masked unless `with_secrets` is true.
+    /// Renders the values and files for clients. Passwords are masked unless `with_secrets` is
+    /// true.
     pub(crate) fn endpoints(
         &self,
         services: &Services,

@@ -1,4 +1,5 @@
-//! The running tasks of services that have no readable record. The scheduler kills them only on request.
+//! The running tasks of services that have no readable record. The scheduler kills them only on
+//! request.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +9,12 @@ use mezzo_types::{AgentId, is_terminal};
 use crate::api::{ServiceState, ServiceStatus};
 use crate::ids::TaskName;
 
-/// Maximum number of remembered tasks. Further tasks also keep running, but are listed only once there is room.
+/// Maximum number of remembered tasks. Further tasks also keep running, but are listed only once
+/// there is room.
 const TASKS_MAX: usize = 10_000;
 
-/// The role in the status of a service whose role is not known. Only callers with rights in all roles see it.
+/// The role in the status of a service whose role is not known. Only callers with rights in all
+/// roles see it.
 pub(crate) const UNKNOWN_ROLE: &str = "*";
 
 /// The agent of each task.

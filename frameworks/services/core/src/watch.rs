@@ -8,7 +8,8 @@ use mezzo_types::Now;
 
 const INTERVAL: Duration = Duration::from_secs(15);
 
-/// Duration of the search after the last hold. It exceeds the ten minutes that the master gives its agents.
+/// Duration of the search after the last hold. It exceeds the ten minutes that the master gives its
+/// agents.
 const DURATION: Duration = Duration::from_secs(15 * 60);
 
 #[derive(Default)]

@@ -1,4 +1,5 @@
-//! `/v1/services/NAME/explain`. Only the master knows which frameworks hold the offers that a service waits for.
+//! `/v1/services/NAME/explain`. Only the master knows which frameworks hold the offers that a
+//! service waits for.
 
 use mezzo_access::Caller;
 use mezzo_authorization::Action;

@@ -83,7 +83,8 @@ fn secrets(state: &State, service: &Service) -> ServiceSecrets {
     }
 }
 
-/// Returns a stream with an empty event after each round. It queues nothing, and ends with the leadership.
+/// Returns a stream with an empty event after each round. It queues nothing, and ends with the
+/// leadership.
 fn changes(state: &State) -> Response {
     let frames = stream::unfold(state.rounds.subscribe(), |mut rounds| async move {
         let frame = match timeout(KEEP_ALIVE, rounds.changed()).await {

@@ -1,6 +1,7 @@
 //! Checks the secrets that a request names, and pins their versions.
 //!
-//! A node that restarts after a crash thus keeps its certificate, and a new version is an update that can be rolled back.
+//! A node that restarts after a crash thus keeps its certificate, and a new version is an update
+//! that can be rolled back.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -37,7 +37,8 @@ struct Submission {
 
 enum Outcome {
     Answered(Response),
-    /// The command is valid and permitted, but the leader's loop must not wait for the versions of these secrets.
+    /// The command is valid and permitted, but the leader's loop must not wait for the versions of
+    /// these secrets.
     NeedsSecrets(NewSecrets),
 }
 
@@ -86,7 +87,8 @@ pub(super) async fn answer(
     }
 }
 
-/// Refuses unknown names, so that `dryRun`, as the app scheduler spells it, does not make a real change.
+/// Refuses unknown names, so that `dryRun`, as the app scheduler spells it, does not make a real
+/// change.
 fn check_query(uri: &Uri) -> Result<(), ApiError> {
     let pairs = uri.query().unwrap_or_default().split('&');
     for name in pairs.filter_map(|pair| pair.split('=').next()) {
@@ -153,7 +155,8 @@ fn apply(state: &mut State, submission: Submission) -> Result<Outcome, ApiError>
         }
         return json(&status).map(Outcome::Answered);
     }
-    // An uploaded package could reveal an inherited password in the error of a template, so this precedes the draft.
+    // An uploaded package could reveal an inherited password in the error of a template, so this
+    // precedes the draft.
     if let Command::Create(changes) | Command::Update(changes) = &command
         && let Some(PackageSource::Files(files)) = &changes.package
     {
@@ -220,8 +223,9 @@ fn check_join(core: &Scheduler, caller: &Caller, name: &str) -> Result<(), Acces
     }
 }
 
-/// Applies the checks that the master would apply if the caller ran the services with its own framework. The
-/// scheduler's principal must pass them too, because the services could otherwise never start.
+/// Applies the checks that the master would apply if the caller ran the services with its own
+/// framework. The scheduler's principal must pass them too, because the services could otherwise
+/// never start.
 fn check_draft(
     daemon: &Daemon,
     core: &Scheduler,

@@ -1,4 +1,5 @@
-//! The changes of names that the masters do not have yet, and the times at which to send them. No I/O.
+//! The changes of names that the masters do not have yet, and the times at which to send them. No
+//! I/O.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,7 +11,8 @@ use tokio::time::Instant;
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Number of cluster names above which a name is large. Every change sends the whole name.
 const LARGE_NAME_ENTRIES: usize = 128;
-/// Minimum time between two changes of a large name, so that its traffic does not grow with the number of events.
+/// Minimum time between two changes of a large name, so that its traffic does not grow with the
+/// number of events.
 const LARGE_NAME_INTERVAL: Duration = Duration::from_millis(250);
 /// Delay of a change that is not urgent. It is long enough for the launch of a replacement.
 const DEFERRAL: Duration = Duration::from_millis(100);
@@ -70,7 +72,8 @@ impl Outbox {
         self.pending.retain(|label, name| name.is_some() || !label.ends_with(suffix));
     }
 
-    /// Returns the changes to send now. Each counts as failed until it is [confirmed](Self::confirm).
+    /// Returns the changes to send now. Each counts as failed until it is
+    /// [confirmed](Self::confirm).
     pub(super) fn start_due(&mut self, now: Instant) -> Vec<Change> {
         self.not_before.retain(|_, time| *time > now);
         self.deferred.retain(|_, time| *time > now);

@@ -2,7 +2,8 @@
 
 use super::agents::AgentIndex;
 
-/// A set of agents, ordered by number. Filling, clearing or iterating over 50,000 agents takes microseconds.
+/// A set of agents, ordered by number. Filling, clearing or iterating over 50,000 agents takes
+/// microseconds.
 #[derive(Clone, Debug, Default)]
 pub(super) struct AgentSet {
     words: Vec<u64>,

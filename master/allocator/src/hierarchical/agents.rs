@@ -45,8 +45,8 @@ const TOTALS_CACHED_MAX: usize = 64;
 #[derive(Default)]
 pub(super) struct Agents {
     slab: Slab<Agent>,
-    /// Cache of the total resources of recently added agents. A cluster has few machine types, so agents of the same
-    /// type can share one resource list and its precomputed sums.
+    /// Cache of the total resources of recently added agents. A cluster has few machine types, so
+    /// agents of the same type can share one resource list and its precomputed sums.
     cached_totals: Vec<Arc<FreeResources>>,
 }
 
@@ -61,8 +61,9 @@ impl Agents {
         AgentIndex(self.slab.insert(Agent::new(id, shared_total, options)) as u32)
     }
 
-    /// Returns `total` in an `Arc` that agents with the same total resources share, to save memory. A total that
-    /// contains a `DiskInfo` gets its own `Arc`, because `==` ignores a volume's path and creator.
+    /// Returns `total` in an `Arc` that agents with the same total resources share, to save memory.
+    /// A total that contains a `DiskInfo` gets its own `Arc`, because `==` ignores a volume's path
+    /// and creator.
     pub(super) fn intern_total(&mut self, total: Resources) -> Arc<FreeResources> {
         if has_uncompared_fields(&total) {
             return Arc::new(FreeResources::new(total));
@@ -115,37 +116,41 @@ pub(super) struct Agent {
     pub(super) has_condition: bool,
     /// The scheduled maintenance, in nanoseconds since the Unix epoch.
     pub(super) maintenance: Option<Range<i64>>,
-    /// The amounts that this agent currently adds to the cluster-wide sum of free resources. That sum must cover all
-    /// unmet quota guarantees.
+    /// The amounts that this agent currently adds to the cluster-wide sum of free resources. That
+    /// sum must cover all unmet quota guarantees.
     pub(super) counted_free: Amounts,
-    /// The agent's total resources. The type is `FreeResources`, so that the field `free` can simply be cloned
-    /// from this field while nothing is allocated.
+    /// The agent's total resources. The type is `FreeResources`, so that the field `free` can
+    /// simply be cloned from this field while nothing is allocated.
     total: Arc<FreeResources>,
-    /// The total plus the pool of revocable resources, if the agent lends. The pool changes often, so it is not part of
-    /// the cluster's total, whose changes re-sort all roles.
+    /// The total plus the pool of revocable resources, if the agent lends. The pool changes often,
+    /// so it is not part of the cluster's total, whose changes re-sort all roles.
     with_pool: Option<Box<FreeResources>>,
     pool: Resources,
-    /// The resources that each client (a framework in a role) holds, in insertion order. The list is usually short.
+    /// The resources that each client (a framework in a role) holds, in insertion order. The list
+    /// is usually short.
     held: Vec<(NodeId, Resources)>,
-    /// The sum of the resources in `held`. It is updated incrementally, because `held` can have thousands of entries.
+    /// The sum of the resources in `held`. It is updated incrementally, because `held` can have
+    /// thousands of entries.
     allocated: Resources,
-    /// True if the same port or set item is allocated more than once. `allocated` lists such a port only once, so
-    /// subtracting it would drop a port that is still in use. While this is true, each release recomputes `allocated`.
+    /// True if the same port or set item is allocated more than once. `allocated` lists such a port
+    /// only once, so subtracting it would drop a port that is still in use. While this is true,
+    /// each release recomputes `allocated`.
     has_overlaps: bool,
     /// Shared volumes that are in an outstanding offer.
     offered_shared: Resources,
     free: FreeResources,
 }
 
-/// Free resources of an agent: the total minus the allocations, plus the shared volumes that are not in an offer.
+/// Free resources of an agent: the total minus the allocations, plus the shared volumes that are
+/// not in an offer.
 #[derive(Clone, Default)]
 pub(super) struct FreeResources {
     pub(super) resources: Resources,
     pub(super) amounts: Amounts,
     /// The unreserved, non-revocable part, to which quotas apply.
     pub(super) open: Amounts,
-    /// True if nothing is reserved, revocable or shared, so that every client (a framework in a role) may use all of
-    /// these resources.
+    /// True if nothing is reserved, revocable or shared, so that every client (a framework in a
+    /// role) may use all of these resources.
     pub(super) is_plain: bool,
 }
 
@@ -157,7 +162,8 @@ impl FreeResources {
     }
 }
 
-/// Returns whether the resource is open, that is, neither reserved nor revocable. Quotas restrict open resources.
+/// Returns whether the resource is open, that is, neither reserved nor revocable. Quotas restrict
+/// open resources.
 pub(super) fn is_open(resource: &Resource) -> bool {
     resource.reservations.is_empty() && !resource.revocable
 }
@@ -214,7 +220,8 @@ impl Agent {
         &self.free
     }
 
-    /// Sums all allocations from scratch. Invariant checks use this instead of the cached sum in `allocated`.
+    /// Sums all allocations from scratch. Invariant checks use this instead of the cached sum in
+    /// `allocated`.
     pub(super) fn used(&self) -> Resources {
         self.held.iter().map(|(_, held)| held).sum()
     }
@@ -247,7 +254,8 @@ impl Agent {
         self.recompute();
     }
 
-    /// Recomputes the agent's free resources from its total, its allocations and its offered shared volumes.
+    /// Recomputes the agent's free resources from its total, its allocations and its offered shared
+    /// volumes.
     pub(super) fn recompute(&mut self) {
         let total = self.with_pool.as_deref().unwrap_or(&*self.total);
         if self.held.is_empty() && self.offered_shared.is_empty() {
@@ -260,8 +268,9 @@ impl Agent {
         }
     }
 
-    /// Returns the amounts by which allocating `resources` would raise the client's dominant share. A shared volume
-    /// counts only once, even if several of the client's tasks use it. A client is a framework in a role.
+    /// Returns the amounts by which allocating `resources` would raise the client's dominant share.
+    /// A shared volume counts only once, even if several of the client's tasks use it. A client is
+    /// a framework in a role.
     pub(super) fn share_amounts(&self, client: NodeId, resources: &Resources) -> Amounts {
         match self.held_by(client) {
             Some(held) => {
@@ -272,14 +281,15 @@ impl Agent {
     }
 
     /// Allocates all free resources to the client (a framework in a role); none of them may be
-    /// shared. Returns their amounts and whether this is the client's first allocation on the agent.
+    /// shared. Returns their amounts and whether this is the client's first allocation on the
+    /// agent.
     pub(super) fn take_all(&mut self, client: NodeId) -> (Amounts, bool) {
         let FreeResources { resources, amounts, .. } = std::mem::take(&mut self.free);
         (amounts, self.hold(client, resources))
     }
 
-    /// Allocates resources to the client (a framework in a role). Returns whether this is its first allocation on the
-    /// agent.
+    /// Allocates resources to the client (a framework in a role). Returns whether this is its first
+    /// allocation on the agent.
     pub(super) fn take(&mut self, client: NodeId, resources: &Resources) -> bool {
         let is_first = self.claim(client, resources);
         self.recompute();
@@ -292,7 +302,8 @@ impl Agent {
         self.hold(client, resources.clone())
     }
 
-    /// Updates `allocated`, the cached sum of `held`, after the resources `old` were replaced with `new` in `held`.
+    /// Updates `allocated`, the cached sum of `held`, after the resources `old` were replaced with
+    /// `new` in `held`.
     fn replace_allocated(&mut self, old: &Resources, new: &Resources) {
         if !self.has_overlaps
             && let Some(rest) = self.allocated.checked_sub(old)
@@ -324,8 +335,8 @@ impl Agent {
         }
     }
 
-    /// Releases resources. Returns whether the client (a framework in a role) now holds nothing on the agent, or `None`
-    /// if it did not hold all of `resources`.
+    /// Releases resources. Returns whether the client (a framework in a role) now holds nothing on
+    /// the agent, or `None` if it did not hold all of `resources`.
     pub(super) fn release(&mut self, client: NodeId, resources: &Resources) -> Option<bool> {
         let index = self.held.iter().position(|(holder, _)| *holder == client)?;
         let rest = self.held[index].1.checked_sub(resources)?;
@@ -349,7 +360,8 @@ impl Agent {
         }
     }
 
-    /// Marks the shared volumes in `resources` as no longer offered. Returns whether any had been offered.
+    /// Marks the shared volumes in `resources` as no longer offered. Returns whether any had been
+    /// offered.
     pub(super) fn unmark_shared_offered(&mut self, resources: &Resources) -> bool {
         let offered = self.offered_shared.filter(|volume| !resources.contains_resource(volume));
         let changed = offered != self.offered_shared;
@@ -360,7 +372,8 @@ impl Agent {
         changed
     }
 
-    /// Applies conversions to the client's allocation and to the total. A client is a framework in a role.
+    /// Applies conversions to the client's allocation and to the total. A client is a framework in
+    /// a role.
     pub(super) fn convert_held(
         &mut self,
         client: NodeId,
@@ -384,8 +397,8 @@ impl Agent {
         Ok(())
     }
 
-    /// Applies conversions, such as a new reservation, to the agent's total resources. Fails if the conversions consume
-    /// resources that are not free.
+    /// Applies conversions, such as a new reservation, to the agent's total resources. Fails if the
+    /// conversions consume resources that are not free.
     pub(super) fn convert_free(&mut self, steps: &[Conversion]) -> Result<(), ConversionError> {
         self.free.resources.convert(steps)?;
         let total = self.total().convert(steps)?;
@@ -406,8 +419,8 @@ fn overlaps(resources: &Resources, others: &Resources) -> bool {
     !non_scalars.is_empty() && non_scalars.without(others) != non_scalars
 }
 
-/// Returns the free part of `total`. An overcommitted resource has no free part. A shared volume is available
-/// regardless of its users, unless it is in an offer (`offered_shared`).
+/// Returns the free part of `total`. An overcommitted resource has no free part. A shared volume is
+/// available regardless of its users, unless it is in an offer (`offered_shared`).
 fn remainder(total: &Resources, used: &Resources, offered_shared: &Resources) -> Resources {
     if !total.iter().any(|resource| resource.shared) {
         return unused(total, used);

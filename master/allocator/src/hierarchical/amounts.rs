@@ -4,15 +4,16 @@ use std::collections::BTreeSet;
 
 use mezzo_types::{Quantities, Resource, ResourceName, Resources, Scalar, Value};
 
-/// The amount of each scalar resource, in thousandths. Common resources are stored in an array for speed, because every
-/// allocation adds them up on each level of the role tree.
+/// The amount of each scalar resource, in thousandths. Common resources are stored in an array for
+/// speed, because every allocation adds them up on each level of the role tree.
 ///
-/// Sums wrap around instead of saturating. Agents can report absurd amounts, and a saturated sum would stay wrong after
-/// those agents are removed.
+/// Sums wrap around instead of saturating. Agents can report absurd amounts, and a saturated sum
+/// would stay wrong after those agents are removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Amounts {
     common: [i64; ResourceName::ORDINALS],
-    /// Non-zero amounts of custom resources, sorted by name. The list is usually empty and then uses no heap memory.
+    /// Non-zero amounts of custom resources, sorted by name. The list is usually empty and then
+    /// uses no heap memory.
     others: Vec<(ResourceName, i64)>,
 }
 
@@ -139,20 +140,23 @@ impl Weight {
     }
 }
 
-/// The cluster's total resources. A role's share of a resource is the amount that it holds divided by this total.
+/// The cluster's total resources. A role's share of a resource is the amount that it holds divided
+/// by this total.
 ///
-/// Shares are deterministic although they are floating-point numbers. Amounts are added as integers, and only the final
-/// division is rounded. That rounding is the same on every machine. Amounts are stored in thousandths, and equal
-/// fractions give equal shares as long as the stored totals are below 2^53.
+/// Shares are deterministic although they are floating-point numbers. Amounts are added as
+/// integers, and only the final division is rounded. That rounding is the same on every machine.
+/// Amounts are stored in thousandths, and equal fractions give equal shares as long as the stored
+/// totals are below 2^53.
 #[derive(Debug)]
 pub(super) struct Cluster {
     total: Amounts,
     excluded: BTreeSet<String>,
-    /// The cluster's total resources at the time when the roles and frameworks were last re-sorted by share. Shares are
-    /// computed relative to this value, not to the current total.
+    /// The cluster's total resources at the time when the roles and frameworks were last re-sorted
+    /// by share. Shares are computed relative to this value, not to the current total.
     scale: Amounts,
-    /// The cluster's total (`scale`) of each standard resource, as the divisor for computing shares. It is infinite for
-    /// a resource that does not count towards shares, which makes the share of that resource zero.
+    /// The cluster's total (`scale`) of each standard resource, as the divisor for computing
+    /// shares. It is infinite for a resource that does not count towards shares, which makes the
+    /// share of that resource zero.
     divisors: [f64; ResourceName::ORDINALS],
 }
 
@@ -175,11 +179,11 @@ impl Cluster {
         self.total.subtract(amounts);
     }
 
-    /// Updates `scale`, the total that shares are computed against, to the cluster's current total. Returns true if
-    /// roles and frameworks must be re-sorted by share.
+    /// Updates `scale`, the total that shares are computed against, to the cluster's current total.
+    /// Returns true if roles and frameworks must be re-sorted by share.
     ///
-    /// Does nothing and returns false if all resources changed by the same factor, for example when a machine joins a
-    /// homogeneous cluster. Such a change cannot affect the order.
+    /// Does nothing and returns false if all resources changed by the same factor, for example when
+    /// a machine joins a homogeneous cluster. Such a change cannot affect the order.
     pub(super) fn rescale(&mut self) -> bool {
         if are_proportional(&self.scale, &self.total) {
             return false;
@@ -194,8 +198,9 @@ impl Cluster {
         true
     }
 
-    /// Returns the weighted dominant share. For each resource, divides the amount in `held` by the cluster's total
-    /// (`scale`). The result is the largest of these fractions, divided by `weight`.
+    /// Returns the weighted dominant share. For each resource, divides the amount in `held` by the
+    /// cluster's total (`scale`). The result is the largest of these fractions, divided by
+    /// `weight`.
     pub(super) fn share(&self, held: &Amounts, weight: Weight) -> f64 {
         let mut largest = 0.0;
         let mut compare = |amount: i64, total: f64| {

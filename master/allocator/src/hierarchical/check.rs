@@ -69,8 +69,8 @@ fn check_agent(agent: &Agent) -> Result<(), Violation> {
         (agent.total().non_shared() + agent.pool().clone(), agent.free().resources.non_shared());
     // Revocable resources may be borrowed beyond a pool that has shrunk.
     let used_non_shared = used.non_shared().without(&used.revocable().without(&total));
-    // Normally, free plus allocated resources equal the total. If the agent's total has shrunk, the allocations can
-    // exceed it. Then check only that the free resources are part of the total.
+    // Normally, free plus allocated resources equal the total. If the agent's total has shrunk, the
+    // allocations can exceed it. Then check only that the free resources are part of the total.
     let is_consistent = if total.contains(&used_non_shared) {
         free.clone() + used_non_shared.clone() == total
     } else {

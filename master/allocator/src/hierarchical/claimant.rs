@@ -16,7 +16,8 @@ use super::roles::{Client, NodeId};
 use super::searches::AGENT_CHECKS;
 use crate::{Demand, HeldOffer, Occupancy};
 
-/// Number of unanswered offers beyond which a framework must answer before its demands search for more.
+/// Number of unanswered offers beyond which a framework must answer before its demands search for
+/// more.
 const OFFERS_MAX: usize = 1024;
 
 /// A demand of a client (a framework in a role) that wants offers.
@@ -40,7 +41,8 @@ pub(super) struct Freed {
     pub(super) usable: Resources,
 }
 
-/// The quotas, and the claimant's part of the agent's free resources, as they would be after some resources are freed.
+/// The quotas, and the claimant's part of the agent's free resources, as they would be after some
+/// resources are freed.
 pub(super) struct Trial {
     pub(super) quotas: Quotas,
     pub(super) usable: Resources,
@@ -94,7 +96,8 @@ impl<'a> Claimant<'a> {
         *offer.framework == self.client.framework && *offer.role == *self.client.role
     }
 
-    /// Returns whether the client holds an offer that fits, on an agent that it has not declined before.
+    /// Returns whether the client holds an offer that fits, on an agent that it has not declined
+    /// before.
     pub(super) fn has_offer(&self, now: Now, occupancy: &dyn Occupancy) -> bool {
         for (index, offer) in occupancy.offers_to(&self.client.framework).enumerate() {
             if index == OFFERS_MAX {
@@ -129,7 +132,8 @@ impl<'a> Claimant<'a> {
         }
     }
 
-    /// Omits revocable resources unless the demand needs them, because the pool can shrink at any time.
+    /// Omits revocable resources unless the demand needs them, because the pool can shrink at any
+    /// time.
     fn usable(&self, resources: &Resources) -> Resources {
         resources.filter(|resource| {
             (self.demand.revocable || !resource.revocable)
@@ -137,7 +141,8 @@ impl<'a> Claimant<'a> {
         })
     }
 
-    /// Starts a trial with the agent's free resources. Only resources of `quota_roles` may be added to it.
+    /// Starts a trial with the agent's free resources. Only resources of `quota_roles` may be added
+    /// to it.
     pub(super) fn trial(&self, agent: &Agent, quota_roles: impl Iterator<Item = NodeId>) -> Trial {
         Trial {
             quotas: self.allocator.quotas.excerpt(quota_roles.chain([self.client.quota_role])),
@@ -157,7 +162,8 @@ impl<'a> Claimant<'a> {
             && meets_minimum(&amounts, &self.preferences.minimum, !resources.is_empty())
     }
 
-    /// Removes the entries that the demand does not need from `chosen` and from the trial, starting with the last entry.
+    /// Removes the entries that the demand does not need from `chosen` and from the trial, starting
+    /// with the last entry.
     pub(super) fn spare<T>(&self, trial: &mut Trial, chosen: &mut Vec<(T, Freed)>) {
         chosen.reverse();
         chosen.retain(|(_, freed)| {

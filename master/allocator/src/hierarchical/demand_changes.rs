@@ -1,4 +1,5 @@
-//! Keeps the demands of a client (a framework in a role), and the agents held for them, in step with its calls.
+//! Keeps the demands of a client (a framework in a role), and the agents held for them, in step
+//! with its calls.
 
 use mezzo_types::{FrameworkId, Now, Quantities};
 
@@ -32,7 +33,8 @@ impl HierarchicalAllocator {
         self.schedule(now);
     }
 
-    /// Starts the waits of a client that wants offers. Without stated demands, its own minimum offer sizes count.
+    /// Starts the waits of a client that wants offers. Without stated demands, its own minimum
+    /// offer sizes count.
     pub(super) fn start_demands(&mut self, now: Now, client: NodeId) {
         let Some(info) = self.tree.client_of(client) else { return };
         let Some(preferences) = &info.preferences else { return };

@@ -1,7 +1,8 @@
 //! The demands of all clients (frameworks in roles), and their waiting times.
 //!
-//! Each preemption doubles the demand's waiting time. If the client then uses the resulting offer, the demand gets the
-//! initial waiting time back, and may preempt again at once. A framework that wastes offers thus kills ever fewer tasks.
+//! Each preemption doubles the demand's waiting time. If the client then uses the resulting offer,
+//! the demand gets the initial waiting time back, and may preempt again at once. A framework that
+//! wastes offers thus kills ever fewer tasks.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
@@ -20,7 +21,8 @@ const DELAY_FACTOR_MAX: u32 = 1024;
 /// Number of agents that a demand remembers as declined. The oldest entry is dropped first.
 const DECLINED_MAX: usize = 64;
 
-/// Maximum time for which a decline filter on the sufficient rest of a used offer delays preemption.
+/// Maximum time for which a decline filter on the sufficient rest of a used offer delays
+/// preemption.
 const FILTER_DELAY_MAX: Duration = Duration::from_secs(60);
 
 /// The id of a demand, which is never reused.
@@ -35,7 +37,8 @@ pub(super) struct Demands {
     /// The initial waiting time. `None` disables preemption.
     preempt_after: Option<Duration>,
     waits: BTreeMap<DemandId, Wait>,
-    /// The clients that have sent DEMAND. The demands of all other clients come from their minimum offer sizes.
+    /// The clients that have sent DEMAND. The demands of all other clients come from their minimum
+    /// offer sizes.
     stated: BTreeSet<NodeId>,
     last_serial: u64,
     /// The demand that [`Demands::next_overdue`] has examined last.
@@ -55,7 +58,8 @@ pub(super) struct Wait {
     waiting_since: Option<u64>,
     /// The agent of the last preemption, until the client answers an offer of that agent that fits.
     target: Option<AgentId>,
-    /// The agents of which the client declined an offer that fitted, each with the monotonic time of that decline.
+    /// The agents of which the client declined an offer that fitted, each with the monotonic time
+    /// of that decline.
     declined: VecDeque<(AgentId, u64)>,
     /// The reason why the last search of all agents found no victims.
     pub(super) failure: Option<PreemptionState>,
@@ -64,7 +68,8 @@ pub(super) struct Wait {
 }
 
 impl Wait {
-    /// Returns the time at which the client last declined an offer of the agent that fitted the demand.
+    /// Returns the time at which the client last declined an offer of the agent that fitted the
+    /// demand.
     pub(super) fn declined_at(&self, agent: &AgentId) -> Option<u64> {
         self.declined.iter().find(|(other, _)| other == agent).map(|(_, time)| *time)
     }
@@ -96,7 +101,8 @@ impl Demands {
         self.stated.contains(&client)
     }
 
-    /// Replaces the client's demands; those that remain keep their history. Returns the demands that have ended.
+    /// Replaces the client's demands; those that remain keep their history. Returns the demands
+    /// that have ended.
     pub(super) fn replace(
         &mut self,
         client: NodeId,
@@ -109,7 +115,8 @@ impl Demands {
             self.stated.remove(&client);
         }
         let mut ended = self.ids(client);
-        // Match the unchanged demands first, so that a similar new demand does not take over their history.
+        // Match the unchanged demands first, so that a similar new demand does not take over their
+        // history.
         for is_match in [Demand::eq as fn(&Demand, &Demand) -> bool, Demand::is_same_task] {
             ended.retain(|id| {
                 let Some(wait) = self.waits.get_mut(id) else { return false };
@@ -147,7 +154,8 @@ impl Demands {
             if wait.demand.may_preempt() && self.preempt_after.is_some() {
                 self.victim_searches.start(id, top_role, now.plus(wait.delay));
             }
-            // A minimum offer size does not say that a task waits, so it is no reason to disturb another framework.
+            // A minimum offer size does not say that a task waits, so it is no reason to disturb
+            // another framework.
             if self.stated.contains(&client) {
                 wait.waiting_since.get_or_insert(now.mono_ns);
                 self.offer_searches.start(id, top_role, now.mono_ns);
@@ -155,7 +163,8 @@ impl Demands {
         }
     }
 
-    /// Ends the demand's wait. Its doubled waiting time stays, so that SUPPRESS does not reset that time.
+    /// Ends the demand's wait. Its doubled waiting time stays, so that SUPPRESS does not reset that
+    /// time.
     pub(super) fn stop(&mut self, id: DemandId) {
         self.victim_searches.stop(id);
         self.offer_searches.stop(id);
@@ -164,7 +173,8 @@ impl Demands {
         }
     }
 
-    /// Examines the next demand in turn, and returns it if it has waited for `time` without an offer that fits.
+    /// Examines the next demand in turn, and returns it if it has waited for `time` without an
+    /// offer that fits.
     pub(super) fn next_overdue(&mut self, now: Now, time: Duration) -> Option<(DemandId, &Wait)> {
         let after = self.last_examined.map_or(Bound::Unbounded, Bound::Excluded);
         let next = self.waits.range((after, Bound::Unbounded)).next();
@@ -238,7 +248,8 @@ impl Demands {
             let filter = answer.refuse_for.min(FILTER_DELAY_MAX);
             self.victim_searches.postpone(id, now.plus(wait.delay.saturating_add(filter)));
         } else if !is_stated && !was_target {
-            // A minimum offer size stays after the last launch, so only a new wait shows that more tasks are waiting.
+            // A minimum offer size stays after the last launch, so only a new wait shows that more
+            // tasks are waiting.
             self.victim_searches.postpone(id, now.plus(wait.delay));
         }
     }

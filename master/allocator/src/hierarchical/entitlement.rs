@@ -1,9 +1,9 @@
 //! Decides whether a demand entitles its role to the resources of another role.
 //!
-//! The *scarce* resources decide: those of which the agent has too little for the task. The task must fit into its
-//! role's unmet guarantee of these resources, and the victim's role keeps its own guarantee of them. A victim thus
-//! cannot evict the task in return: it lacks the same resources, and either does not fit into its own guarantee or
-//! finds the task protected.
+//! The *scarce* resources decide: those of which the agent has too little for the task. The task
+//! must fit into its role's unmet guarantee of these resources, and the victim's role keeps its own
+//! guarantee of them. A victim thus cannot evict the task in return: it lacks the same resources,
+//! and either does not fit into its own guarantee or finds the task protected.
 
 use mezzo_types::{ResourceName, Resources, Scalar, role_and_ancestors};
 
@@ -26,7 +26,8 @@ pub(super) struct Shortage {
 /// The rules of preemption for one demand.
 pub(super) struct Claim<'a> {
     pub(super) claimant: &'a Claimant<'a>,
-    /// The amounts on offer to the claimant's role. They count towards its quota, but no task runs on them.
+    /// The amounts on offer to the claimant's role. They count towards its quota, but no task runs
+    /// on them.
     pub(super) offered: Amounts,
 }
 
@@ -57,7 +58,8 @@ impl Claim<'_> {
         weights
     }
 
-    /// Returns the sort key that puts the role with the lowest weight first. A role's own frameworks have the weight 1.
+    /// Returns the sort key that puts the role with the lowest weight first. A role's own
+    /// frameworks have the weight 1.
     pub(super) fn priority(&self, role: &str) -> Vec<u64> {
         let mut key = Vec::from_iter(self.weights(role).into_iter().map(Weight::to_order));
         while key.pop_if(|last| *last == Weight::ONE.to_order()).is_some() {}
@@ -77,7 +79,8 @@ impl Claim<'_> {
         (own > victim).then_some(Entitlement::Weight { own, victim })
     }
 
-    /// Compares the demand with `available`, the offer that the claimant could get without any eviction.
+    /// Compares the demand with `available`, the offer that the claimant could get without any
+    /// eviction.
     pub(super) fn shortage(&self, agent: &Agent, available: &Resources) -> Shortage {
         let demand = self.claimant.demand;
         let reserved = available.filter(|resource| !resource.reservations.is_empty());
@@ -92,8 +95,8 @@ impl Claim<'_> {
         Shortage { needed, scarce, total: Amounts::from(agent.total()) }
     }
 
-    /// Returns the entitlement to a container of the role `rival`, and the part of the container's `amounts` in which
-    /// that role must keep its guarantee.
+    /// Returns the entitlement to a container of the role `rival`, and the part of the container's
+    /// `amounts` in which that role must keep its guarantee.
     ///
     /// # Errors
     /// Returns the reason why the claimant's guarantee is not enough.
@@ -127,7 +130,8 @@ impl Claim<'_> {
         }
     }
 
-    /// Checks that the task fits into the unmet guarantee of each of these resources that has a guarantee.
+    /// Checks that the task fits into the unmet guarantee of each of these resources that has a
+    /// guarantee.
     fn check_fit(
         &self,
         shortage: &Shortage,
@@ -146,8 +150,9 @@ impl Claim<'_> {
         Ok(())
     }
 
-    /// Checks the scarce resources of which the role has no guarantee. The task may take no larger a part of them than
-    /// the role's guarantee is of the agent, or a token guarantee could empty the agent.
+    /// Checks the scarce resources of which the role has no guarantee. The task may take no larger
+    /// a part of them than the role's guarantee is of the agent, or a token guarantee could empty
+    /// the agent.
     fn check_unguaranteed(
         &self,
         shortage: &Shortage,

@@ -170,9 +170,9 @@ impl Allocator for HierarchicalAllocator {
                 }
             }
         }
-        // The removed agent's resources no longer count against any quota, so other agents may now be offered. This
-        // method is not given the current time, so pass time zero. That schedules the next allocation pass as early as
-        // possible.
+        // The removed agent's resources no longer count against any quota, so other agents may now
+        // be offered. This method is not given the current time, so pass time zero. That schedules
+        // the next allocation pass as early as possible.
         self.recheck_quotas(Now::default());
     }
 
@@ -193,7 +193,8 @@ impl Allocator for HierarchicalAllocator {
     }
 
     fn set_weight(&mut self, _now: Now, role: &str, weight: f64) {
-        // A weight changes only the order in which frameworks get offers, so no allocation pass is needed.
+        // A weight changes only the order in which frameworks get offers, so no allocation pass is
+        // needed.
         if let Some(weight) = Weight::from_f64(weight) {
             self.tree.set_weight(role, weight);
         }

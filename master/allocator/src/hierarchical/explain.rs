@@ -13,8 +13,9 @@ use super::roles::{Client, NodeId, ROOT};
 use super::scan_cache::scan_length;
 use crate::{AgentGroup, Claim, ClaimStanding, Explanation, Obstacle, QuotaUsage, Subject};
 
-/// Maximum number of (agent, framework) pairs that one explanation checks. That many checks take tens of milliseconds,
-/// during which no offers are made. Beyond the limit, the frameworks at the end of the allocation order are omitted.
+/// Maximum number of (agent, framework) pairs that one explanation checks. That many checks take
+/// tens of milliseconds, during which no offers are made. Beyond the limit, the frameworks at the
+/// end of the allocation order are omitted.
 const CHECKS_MAX: usize = 128 * 1024;
 
 impl HierarchicalAllocator {
@@ -34,8 +35,9 @@ impl HierarchicalAllocator {
         }
         let positions = self.allocation_order();
         clients.sort_by_key(|client| positions.get(client).copied().unwrap_or(u64::MAX));
-        // Limit the number of frameworks to explain, so that at most `CHECKS_MAX` (agent, framework) pairs are
-        // checked. An agent with many reservations or port ranges is slow to scan, so it counts as several agents.
+        // Limit the number of frameworks to explain, so that at most `CHECKS_MAX` (agent,
+        // framework) pairs are checked. An agent with many reservations or port ranges is slow to
+        // scan, so it counts as several agents.
         let scanned = agents.iter().map(|(_, agent)| scan_length(&agent.free().resources));
         let checks: usize = scanned.map(|resources| 1 + resources / RESOURCES_PER_CHECK).sum();
         let max_clients = (CHECKS_MAX / checks.max(1)).max(1);
@@ -65,8 +67,8 @@ impl HierarchicalAllocator {
         Some(explanation)
     }
 
-    /// Returns the clients (frameworks in roles) that an explanation of `subject` covers. For an agent, these are all
-    /// clients.
+    /// Returns the clients (frameworks in roles) that an explanation of `subject` covers. For an
+    /// agent, these are all clients.
     fn clients_covered_by(&self, subject: &Subject) -> Vec<NodeId> {
         match subject {
             Subject::Framework(framework) => self.tree.clients_of(framework),
@@ -109,8 +111,8 @@ impl HierarchicalAllocator {
         }
     }
 
-    /// Groups the agents with free resources by the reason why they are not offered to the client (a framework in a
-    /// role).
+    /// Groups the agents with free resources by the reason why they are not offered to the client
+    /// (a framework in a role).
     fn agent_groups(
         &self,
         id: NodeId,
@@ -146,7 +148,8 @@ impl HierarchicalAllocator {
         groups
     }
 
-    /// Returns the position in the allocation order of each client (a framework in a role) that wants offers.
+    /// Returns the position in the allocation order of each client (a framework in a role) that
+    /// wants offers.
     fn allocation_order(&self) -> BTreeMap<NodeId, u64> {
         let mut positions = BTreeMap::new();
         let _: ControlFlow<()> = self.tree.visit(ROOT, |client, _| {

@@ -1,8 +1,9 @@
 //! Limits the memory of the decline filters of one principal.
 //!
-//! A framework can set decline filters that last a year, in each of its roles and on each agent, so filters can pile
-//! up. Each principal therefore has a memory budget for them. Once that is used up, the principal's new filters last
-//! only seconds. Its frameworks then get more offers than they want, but other principals are not affected.
+//! A framework can set decline filters that last a year, in each of its roles and on each agent, so
+//! filters can pile up. Each principal therefore has a memory budget for them. Once that is used
+//! up, the principal's new filters last only seconds. Its frameworks then get more offers than they
+//! want, but other principals are not affected.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -14,17 +15,19 @@ use mezzo_types::{Principal, Resources};
 use super::memory::list_bytes;
 use crate::FILTER_DURATION_MAX;
 
-/// Memory budget of each principal, in bytes: enough for 100 frameworks that decline 50,000 agents each.
+/// Memory budget of each principal, in bytes: enough for 100 frameworks that decline 50,000 agents
+/// each.
 const BYTES_MAX: usize = 256 << 20;
 
-/// Maximum duration of a new decline filter while the principal's filters exceed their memory budget. Five seconds is
-/// also the default of Mesos' `refuse_seconds`.
+/// Maximum duration of a new decline filter while the principal's filters exceed their memory
+/// budget. Five seconds is also the default of Mesos' `refuse_seconds`.
 const SHORT_FILTER_DURATION: Duration = Duration::from_secs(5);
 
 /// Memory of one decline filter without its resources, in bytes.
 const FILTER_BYTES: usize = 32;
 
-/// The memory that the decline filters of one principal use. A filter subtracts its size when it is dropped.
+/// The memory that the decline filters of one principal use. A filter subtracts its size when it is
+/// dropped.
 #[derive(Default)]
 pub(super) struct Usage(AtomicUsize);
 
@@ -38,7 +41,8 @@ impl Usage {
     }
 }
 
-/// The memory that decline filters use, per principal. Covers every principal that has frameworks or filters.
+/// The memory that decline filters use, per principal. Covers every principal that has frameworks
+/// or filters.
 pub(super) struct FilterBudgets {
     by_principal: BTreeMap<Option<Principal>, Weak<Usage>>,
     pub(super) bytes_max: usize,
@@ -62,16 +66,16 @@ impl FilterBudgets {
         usage
     }
 
-    /// Returns the maximum duration of a new decline filter. The duration is short if the existing filters of the
-    /// principal (`usage`) have used up its memory budget.
+    /// Returns the maximum duration of a new decline filter. The duration is short if the existing
+    /// filters of the principal (`usage`) have used up its memory budget.
     pub(super) fn longest_filter(&self, usage: &Usage) -> Duration {
         let is_within_budget = usage.0.load(Ordering::Relaxed) < self.bytes_max;
         if is_within_budget { FILTER_DURATION_MAX } else { SHORT_FILTER_DURATION }
     }
 }
 
-/// A list of declined resources. Its memory counts only once against the principal's budget, even if several decline
-/// filters share the list.
+/// A list of declined resources. Its memory counts only once against the principal's budget, even
+/// if several decline filters share the list.
 struct List {
     resources: Resources,
     bytes: usize,
@@ -84,13 +88,14 @@ impl Drop for List {
     }
 }
 
-/// The resources of one decline filter. Their memory counts against the budget of the framework's principal until this
-/// value is dropped.
+/// The resources of one decline filter. Their memory counts against the budget of the framework's
+/// principal until this value is dropped.
 pub(super) struct DeclinedResources(Arc<List>);
 
 impl DeclinedResources {
-    /// Creates a decline filter's resource list and adds its memory to `usage`, the principal's counter. To save
-    /// memory, shares the list of a filter in `others` that has equal resources and the same principal.
+    /// Creates a decline filter's resource list and adds its memory to `usage`, the principal's
+    /// counter. To save memory, shares the list of a filter in `others` that has equal resources
+    /// and the same principal.
     pub(super) fn new<'a>(
         resources: Resources,
         usage: &Arc<Usage>,

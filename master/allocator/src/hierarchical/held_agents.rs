@@ -1,7 +1,7 @@
 //! The part of an allocation pass that holds agents for demands.
 //!
-//! A held agent is offered to the demand's client (a framework in a role) as soon as the demand fits. Until then, only
-//! the reservations that the demand cannot use are offered, to any client.
+//! A held agent is offered to the demand's client (a framework in a role) as soon as the demand
+//! fits. Until then, only the reservations that the demand cannot use are offered, to any client.
 
 use mezzo_types::{Now, Resource, Resources};
 
@@ -15,8 +15,9 @@ use super::roles::{Client, NodeId};
 use super::scan_cache::scan_length;
 use crate::Demand;
 
-/// Maximum cost of looking for starving demands while one agent is offered, in checks. The allocator cannot pause
-/// meanwhile. The clients that come first in the allocation order are examined first.
+/// Maximum cost of looking for starving demands while one agent is offered, in checks. The
+/// allocator cannot pause meanwhile. The clients that come first in the allocation order are
+/// examined first.
 const STARVATION_CHECKS_MAX: usize = 4096;
 
 /// The demand for which an agent is held.
@@ -61,7 +62,8 @@ impl HierarchicalAllocator {
         Some(Hold { id, demand, client, preferences: client.preferences.as_ref()? })
     }
 
-    /// Releases an agent from the demands that cannot use it while it has a condition. Returns whether a hold ended.
+    /// Releases an agent from the demands that cannot use it while it has a condition. Returns
+    /// whether a hold ended.
     pub(super) fn end_holds_for_condition(&mut self, agent: AgentIndex) -> bool {
         let mut has_ended = false;
         while let Some(Hold { id, preferences, .. }) = self.hold_on(agent)
@@ -73,7 +75,8 @@ impl HierarchicalAllocator {
         has_ended
     }
 
-    /// Chooses the client for which offers were rescinded or the agent is held, if its demand fits now.
+    /// Chooses the client for which offers were rescinded or the agent is held, if its demand fits
+    /// now.
     pub(super) fn pick_for_demand(&mut self, number: AgentIndex) -> Option<Pick> {
         if let Some(id) = self.hold_back.take_handover(number)
             && let Some(pick) = self.pick_if_fitting(number, id)
@@ -105,7 +108,8 @@ impl HierarchicalAllocator {
         Some(Pick { client: id.client, part: eligible.part.map(|(resources, _)| resources) })
     }
 
-    /// Adds the client's demands that `eligible` does not fit only because the agent's resources are in use.
+    /// Adds the client's demands that `eligible` does not fit only because the agent's resources
+    /// are in use.
     pub(super) fn find_starving(
         &self,
         now: Now,

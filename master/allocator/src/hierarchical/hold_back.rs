@@ -1,9 +1,9 @@
 //! The agents that are held for demands, above all against starvation.
 //!
-//! Resources that are freed in small pieces are offered in small pieces, so a task that needs half an agent could wait
-//! forever. If a demand is passed over for some time only because offers are too small, an agent is held back for it.
-//! The hold lasts until the agent has enough free resources, the demand ends, or a timeout expires. After a timeout,
-//! another agent is tried.
+//! Resources that are freed in small pieces are offered in small pieces, so a task that needs half
+//! an agent could wait forever. If a demand is passed over for some time only because offers are
+//! too small, an agent is held back for it. The hold lasts until the agent has enough free
+//! resources, the demand ends, or a timeout expires. After a timeout, another agent is tried.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,19 +14,19 @@ use super::agents::AgentIndex;
 use super::demands::DemandId;
 use super::roles::NodeId;
 
-/// Limits how many agents are kept out of offers for frameworks that wait for a large offer: one in every
-/// `AGENTS_PER_HOLD_BACK` agents. A smaller cluster may still hold back one agent.
+/// Limits how many agents are kept out of offers for frameworks that wait for a large offer: one in
+/// every `AGENTS_PER_HOLD_BACK` agents. A smaller cluster may still hold back one agent.
 const AGENTS_PER_HOLD_BACK: usize = 20;
 
-/// Cooldown before an agent can be held back again, as a multiple of the hold-back time. Without a cooldown, a
-/// framework whose minimum is never met would block the only agent of a small cluster.
+/// Cooldown before an agent can be held back again, as a multiple of the hold-back time. Without a
+/// cooldown, a framework whose minimum is never met would block the only agent of a small cluster.
 const COOLDOWN_FACTOR: u32 = 9;
 
 /// Demands that wait for large offers, and the agents held for them.
 #[derive(Default)]
 pub(super) struct HoldBack {
-    /// Time that a demand waits before an agent is held back for it, and also the maximum time that the agent stays
-    /// held back. `None` disables holding back.
+    /// Time that a demand waits before an agent is held back for it, and also the maximum time that
+    /// the agent stays held back. `None` disables holding back.
     limit: Option<Duration>,
     /// Monotonic time at which each demand was first passed over.
     waiting: BTreeMap<DemandId, u64>,
@@ -34,9 +34,11 @@ pub(super) struct HoldBack {
     held_back: BTreeMap<AgentIndex, (DemandId, u64)>,
     /// Recently held-back agents, with the end of their cooldown.
     cooldowns: BTreeMap<AgentIndex, u64>,
-    /// The agent on which tasks were preempted, and the demand that gets their resources. Overrides `held_back`.
+    /// The agent on which tasks were preempted, and the demand that gets their resources. Overrides
+    /// `held_back`.
     preempted: Option<(AgentIndex, DemandId)>,
-    /// The agent whose offers have just been rescinded or declined, and the demand that is served first there.
+    /// The agent whose offers have just been rescinded or declined, and the demand that is served
+    /// first there.
     handover: Option<(AgentIndex, DemandId)>,
 }
 
@@ -45,8 +47,9 @@ impl HoldBack {
         HoldBack { limit, ..HoldBack::default() }
     }
 
-    /// Records that the demand was passed over because the agent has too few free resources, although the agent's total
-    /// resources would suffice. Returns whether the agent is now held back for the demand.
+    /// Records that the demand was passed over because the agent has too few free resources,
+    /// although the agent's total resources would suffice. Returns whether the agent is now held
+    /// back for the demand.
     pub(super) fn record_shortfall(
         &mut self,
         now: Now,
@@ -56,9 +59,9 @@ impl HoldBack {
     ) -> bool {
         let Some(limit) = self.limit else { return false };
         let since = *self.waiting.entry(demand).or_insert(now.mono_ns);
-        // Hold the agent back if the demand has waited long enough, not too many agents are held back, the agent
-        // is not in its cooldown, and no agent is held back for this framework yet. The last test scans `held_back`
-        // and is slow, so it comes last.
+        // Hold the agent back if the demand has waited long enough, not too many agents are held
+        // back, the agent is not in its cooldown, and no agent is held back for this framework yet.
+        // The last test scans `held_back` and is slow, so it comes last.
         let should_hold_back = now.since(since) >= limit
             && self.held_back.len() < (agent_count / AGENTS_PER_HOLD_BACK).max(1)
             && self.cooldowns.get(&agent).is_none_or(|until| now.reached(*until))
@@ -114,7 +117,8 @@ impl HoldBack {
         }
     }
 
-    /// Ends the demand's wait for a large offer. Returns the agent that was held back for the demand, if any.
+    /// Ends the demand's wait for a large offer. Returns the agent that was held back for the
+    /// demand, if any.
     pub(super) fn end_starvation(&mut self, demand: DemandId) -> Option<AgentIndex> {
         self.waiting.remove(&demand)?;
         let agent = self.held_back.iter().find(|(_, (other, _))| *other == demand)?;

@@ -13,8 +13,9 @@ pub(super) fn list_bytes(resources: &Resources) -> usize {
     OVERHEAD_BYTES + resources.iter().map(resource_bytes).sum::<usize>()
 }
 
-/// Estimates the memory of a resource, in bytes. This includes every text that a framework can choose, because a
-/// copy of the resource keeps these texts in memory even after the resource is unreserved.
+/// Estimates the memory of a resource, in bytes. This includes every text that a framework can
+/// choose, because a copy of the resource keeps these texts in memory even after the resource is
+/// unreserved.
 pub(super) fn resource_bytes(resource: &Resource) -> usize {
     let value = match &resource.value {
         Value::Scalar(_) => 0,

@@ -1,4 +1,5 @@
-//! Adds and strips allocation roles: resources carry them in the allocator's API, but not in its internal state.
+//! Adds and strips allocation roles: resources carry them in the allocator's API, but not in its
+//! internal state.
 
 use std::sync::Arc;
 
@@ -9,18 +10,18 @@ use super::memory::list_bytes;
 
 /// Maximum number of roles in the cache.
 ///
-/// The limit also bounds the cost of hash collisions. Frameworks choose the role names, and could choose names that all
-/// have the same hash. Even then, a lookup takes only microseconds.
+/// The limit also bounds the cost of hash collisions. Frameworks choose the role names, and could
+/// choose names that all have the same hash. Even then, a lookup takes only microseconds.
 const ROLES_MAX: usize = 4096;
 
-/// Maximum memory of a cached list, in bytes. The limit is needed because a list stays in the cache after its
-/// reservations and its role are gone, and its memory counts against no principal's budget. A typical list takes less
-/// than 1 KiB.
+/// Maximum memory of a cached list, in bytes. The limit is needed because a list stays in the cache
+/// after its reservations and its role are gone, and its memory counts against no principal's
+/// budget. A typical list takes less than 1 KiB.
 const LIST_BYTES_MAX: usize = 16 << 10;
 
-/// The last offered resources of each role, in two forms: without and with `allocation_role` set. The cache usually
-/// saves rebuilding the list to set or clear that field, because identical agents produce identical offers and most
-/// offers are returned unchanged.
+/// The last offered resources of each role, in two forms: without and with `allocation_role` set.
+/// The cache usually saves rebuilding the list to set or clear that field, because identical agents
+/// produce identical offers and most offers are returned unchanged.
 #[derive(Default)]
 pub(super) struct OfferCache {
     last: IdMap<Arc<str>, (Resources, Resources)>,
@@ -45,8 +46,8 @@ impl OfferCache {
         allocated
     }
 
-    /// Groups the resources by allocation role, and clears `allocation_role` in each group. Resources without an
-    /// allocation role are grouped under `*`.
+    /// Groups the resources by allocation role, and clears `allocation_role` in each group.
+    /// Resources without an allocation role are grouped under `*`.
     pub(super) fn by_role(&self, resources: &Resources) -> SmallVec<[(Arc<str>, Resources); 1]> {
         let first = resources.iter().next().and_then(|first| first.allocation_role.as_ref());
         if let Some((role, (unallocated, allocated))) =
@@ -69,8 +70,9 @@ impl OfferCache {
     }
 }
 
-/// Returns whether the resources may have fields that `==` ignores, such as a volume's path and creator. Such resources
-/// must not be cached, because a lookup could return an equal list with different values in those fields.
+/// Returns whether the resources may have fields that `==` ignores, such as a volume's path and
+/// creator. Such resources must not be cached, because a lookup could return an equal list with
+/// different values in those fields.
 pub(super) fn has_uncompared_fields(resources: &Resources) -> bool {
     resources.iter().any(|resource| resource.disk.is_some())
 }
@@ -86,7 +88,8 @@ mod tests {
         let offer = offer_cache.allocated(&"eng".into(), &unallocated);
         assert_eq!(offer, unallocated.allocate("eng"));
         assert_eq!(*offer_cache.by_role(&offer), [("eng".into(), unallocated.clone())]);
-        // `by_role` splits resources that have different allocation roles, and puts resources without a role under `*`.
+        // `by_role` splits resources that have different allocation roles, and puts resources
+        // without a role under `*`.
         let one_cpu = Resources::parse("cpus:1", "*").unwrap();
         let mixed = offer + one_cpu.allocate("ops") + one_cpu.clone();
         let parts =

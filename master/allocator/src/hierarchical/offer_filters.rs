@@ -1,8 +1,8 @@
 //! Decline filters by client (a framework in a role) and agent.
 //!
-//! A filter blocks offers of the declined resources or a subset. A larger offer, for example after a task ended, is
-//! not blocked. Every client can have filters on every agent, so a filter is kept small and shares its resource list
-//! with the declined offer.
+//! A filter blocks offers of the declined resources or a subset. A larger offer, for example after
+//! a task ended, is not blocked. Every client can have filters on every agent, so a filter is kept
+//! small and shares its resource list with the declined offer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,12 +15,14 @@ use super::filter_budget::{DeclinedResources, Usage};
 use super::filter_cache::FilterCache;
 use super::roles::NodeId;
 
-/// Maximum decline filters of one client (a framework in a role) on one agent. This bounds the cost of a framework that
-/// keeps declining different combinations. At the limit, a new filter replaces the filter that expires first.
+/// Maximum decline filters of one client (a framework in a role) on one agent. This bounds the cost
+/// of a framework that keeps declining different combinations. At the limit, a new filter replaces
+/// the filter that expires first.
 const FILTERS_PER_PAIR_MAX: usize = 8;
 
-/// To save memory, a new decline filter shares its resource list with an existing filter that has an equal list. The
-/// search for such a match covers this many of the agent's filters on each side of the new filter.
+/// To save memory, a new decline filter shares its resource list with an existing filter that has
+/// an equal list. The search for such a match covers this many of the agent's filters on each side
+/// of the new filter.
 const NEIGHBOURS: usize = 8;
 
 struct OfferFilter {
@@ -84,8 +86,8 @@ impl OfferFilters {
         self.agents_by_client.entry(client).or_default().insert(agent);
     }
 
-    /// Returns the time at which the decline filters of a client (a framework in a role) stop blocking the offer, or
-    /// `None` if they do not block it.
+    /// Returns the time at which the decline filters of a client (a framework in a role) stop
+    /// blocking the offer, or `None` if they do not block it.
     pub(super) fn blocks(
         &self,
         client: NodeId,
@@ -132,7 +134,8 @@ impl OfferFilters {
         self.forget_clients(&BTreeSet::from([client]));
     }
 
-    /// Removes the decline filters of many clients (frameworks in roles), with one scan of each agent's filters.
+    /// Removes the decline filters of many clients (frameworks in roles), with one scan of each
+    /// agent's filters.
     pub(super) fn forget_clients(&mut self, clients: &BTreeSet<NodeId>) {
         let mut agents = AgentSet::default();
         for client_agents in
@@ -155,8 +158,8 @@ impl OfferFilters {
         }
     }
 
-    /// Removes `agent` from the client's list of filtered agents, unless the client still has a filter on that agent. A
-    /// client is a framework in a role.
+    /// Removes `agent` from the client's list of filtered agents, unless the client still has a
+    /// filter on that agent. A client is a framework in a role.
     fn prune_client_agent(&mut self, client: NodeId, agent: AgentIndex) {
         if self
             .by_agent
@@ -180,8 +183,8 @@ impl OfferFilters {
             |filters: &[OfferFilter]| filters.iter().map(|filter| filter.until).min();
         let before = earliest_expiry(filters);
         change(filters);
-        // Shrink the vector after many filters were removed, because the memory budget for decline filters does not
-        // count unused capacity.
+        // Shrink the vector after many filters were removed, because the memory budget for decline
+        // filters does not count unused capacity.
         if filters.capacity() > 4 * (filters.len() + FILTERS_PER_PAIR_MAX) {
             filters.shrink_to(2 * filters.len());
         }
@@ -195,7 +198,8 @@ impl OfferFilters {
     }
 }
 
-/// Returns the range of the client's decline filters in an agent's list. A client is a framework in a role.
+/// Returns the range of the client's decline filters in an agent's list. A client is a framework in
+/// a role.
 fn client_range(filters: &[OfferFilter], client: NodeId) -> std::ops::Range<usize> {
     let start = filters.partition_point(|filter| filter.client < client);
     let client_filters = filters[start..].iter().take_while(|filter| filter.client == client);

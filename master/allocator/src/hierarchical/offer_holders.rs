@@ -10,7 +10,8 @@ use super::preferences::meets_minimum;
 use super::roles::NodeId;
 use crate::{Explanation, HeldOffer, Occupancy, OfferHolder};
 
-/// Maximum number of (offer, claim) pairs that one explanation checks. Beyond it, the newest offers are omitted.
+/// Maximum number of (offer, claim) pairs that one explanation checks. Beyond it, the newest offers
+/// are omitted.
 const CHECKS_MAX: usize = 64 * 1024;
 
 /// Maximum number of holders that are listed for one claim.
@@ -48,7 +49,8 @@ impl HierarchicalAllocator {
         }
     }
 
-    /// Returns whether the client (a framework in a role) wants offers, and could be offered a part of this offer.
+    /// Returns whether the client (a framework in a role) wants offers, and could be offered a part
+    /// of this offer.
     fn could_use_offer(&self, now: Now, id: NodeId, offer: &HeldOffer<'_>) -> bool {
         let Some(client) = self.tree.client_of(id) else { return false };
         let Some(preferences) = &client.preferences else { return false };

@@ -1,5 +1,5 @@
-//! The allocation pass: offers each agent in the work queue to the first eligible client (a framework in a role) in the
-//! allocation order.
+//! The allocation pass: offers each agent in the work queue to the first eligible client (a
+//! framework in a role) in the allocation order.
 
 use std::ops::ControlFlow;
 
@@ -20,15 +20,15 @@ use super::trace;
 use super::work_queue::Item;
 use crate::{Allocation, Obstacle};
 
-/// Maximum number of offers per allocation pass. This keeps a pass within milliseconds even when a large cluster is
-/// entirely free. The next pass is due immediately if work remains.
+/// Maximum number of offers per allocation pass. This keeps a pass within milliseconds even when a
+/// large cluster is entirely free. The next pass is due immediately if work remains.
 const OFFERS_MAX: usize = 1024;
-/// Maximum number of (agent, framework) pairs that one allocation pass checks, so that a pass stays short. A check
-/// counts as several checks if the framework has offer constraints or its own minimum offer size, or if the agent has
-/// many reservations.
+/// Maximum number of (agent, framework) pairs that one allocation pass checks, so that a pass stays
+/// short. A check counts as several checks if the framework has offer constraints or its own
+/// minimum offer size, or if the agent has many reservations.
 const CHECKS_MAX: usize = 16 * 1024;
-/// Scanning this many of an agent's resources (such as reservations and volumes) counts as one extra
-/// (agent, framework) check towards `CHECKS_MAX`.
+/// Scanning this many of an agent's resources (such as reservations and volumes) counts as one
+/// extra (agent, framework) check towards `CHECKS_MAX`.
 pub(super) const RESOURCES_PER_CHECK: usize = 8;
 
 /// The client (a framework in a role) chosen for an agent, and the resources that it gets.
@@ -52,7 +52,8 @@ impl HierarchicalAllocator {
             return Vec::new();
         }
         self.tree.refresh();
-        // A pass without clients must not delay the next pass, because a REVIVE often follows the end of a task.
+        // A pass without clients must not delay the next pass, because a REVIVE often follows the
+        // end of a task.
         if self.tree.is_live(ROOT) {
             self.last_pass = Some(now.mono_ns);
         }
@@ -65,9 +66,9 @@ impl HierarchicalAllocator {
         }
         self.quotas.reset_recheck_limit();
         self.due = None;
-        // If agents are left in the work queue, the next allocation pass is due immediately. Test this before
-        // calling `recheck_quotas`: the agents that it adds to the queue should wait for the normal interval
-        // between passes.
+        // If agents are left in the work queue, the next allocation pass is due immediately. Test
+        // this before calling `recheck_quotas`: the agents that it adds to the queue should wait
+        // for the normal interval between passes.
         if !self.work_queue.is_empty() {
             self.due = Some(now.mono_ns);
         }
@@ -109,13 +110,15 @@ impl HierarchicalAllocator {
                 self.end_starvation(now, client, number, &offer.resources);
                 offers.push(offer);
             }
-            // The offer reduced the agent's free resources. Recompute whether enough is left for another offer.
+            // The offer reduced the agent's free resources. Recompute whether enough is left for
+            // another offer.
             self.reindex(number);
             if self.quotas.has_priority_changes() {
                 self.apply_quota_changes();
             }
-            // One agent can yield many offers, for example one per role that has a reservation on it. If this pass
-            // has reached `CHECKS_MAX`, requeue the agent, so that the next pass makes the rest.
+            // One agent can yield many offers, for example one per role that has a reservation on
+            // it. If this pass has reached `CHECKS_MAX`, requeue the agent, so that the next pass
+            // makes the rest.
             if *checks >= CHECKS_MAX {
                 self.work_queue.add(number);
                 break;
@@ -123,9 +126,9 @@ impl HierarchicalAllocator {
         }
     }
 
-    /// Chooses the client (a framework in a role) that is offered the agent's resources: the first client in the
-    /// allocation order that can take them. If `subtrees` lists nodes of the role tree, only their subtrees are
-    /// searched.
+    /// Chooses the client (a framework in a role) that is offered the agent's resources: the first
+    /// client in the allocation order that can take them. If `subtrees` lists nodes of the role
+    /// tree, only their subtrees are searched.
     fn pick(
         &mut self,
         now: Now,
@@ -201,10 +204,11 @@ impl HierarchicalAllocator {
         }
     }
 
-    /// Returns whether the search for a framework to offer the agent to can stop at `client` (a framework in a role).
-    /// It can stop if the top-level role of `client` has reached its quota limit, because such roles sort last. But the search
-    /// must continue in two cases, in which such a role might still get an offer: the agent has free reserved,
-    /// revocable or shared resources, or some framework sets its own minimum offer size.
+    /// Returns whether the search for a framework to offer the agent to can stop at `client` (a
+    /// framework in a role). It can stop if the top-level role of `client` has reached its quota
+    /// limit, because such roles sort last. But the search must continue in two cases, in which
+    /// such a role might still get an offer: the agent has free reserved, revocable or shared
+    /// resources, or some framework sets its own minimum offer size.
     fn can_stop_search(&self, agent: &Agent, client: &Client) -> bool {
         !self.quotas.is_empty()
             && self.custom_minimum_count == 0
@@ -212,8 +216,8 @@ impl HierarchicalAllocator {
             && self.quotas.quota_priority(client.top) == QuotaPriority::Full
     }
 
-    /// Returns the agent's free resources that the client's role, capabilities and quota allow. A client is a framework
-    /// in a role. `hold` is the demand for which the agent is held.
+    /// Returns the agent's free resources that the client's role, capabilities and quota allow. A
+    /// client is a framework in a role. `hold` is the demand for which the agent is held.
     pub(super) fn eligible(
         &self,
         agent: &Agent,
@@ -243,8 +247,8 @@ impl HierarchicalAllocator {
         eligible
     }
 
-    /// Returns why the eligible resources cannot be offered to the client (a framework in a role), or `None` if they
-    /// can.
+    /// Returns why the eligible resources cannot be offered to the client (a framework in a role),
+    /// or `None` if they can.
     pub(super) fn obstacle(
         &self,
         number: AgentIndex,
@@ -328,9 +332,11 @@ impl HierarchicalAllocator {
     }
 }
 
-/// The part of an agent's free resources that may be offered to one framework, given its role, capabilities and quota.
+/// The part of an agent's free resources that may be offered to one framework, given its role,
+/// capabilities and quota.
 pub(super) struct EligibleResources {
-    /// The resources that may be offered, and their scalar amounts. `None` means all free resources of the agent.
+    /// The resources that may be offered, and their scalar amounts. `None` means all free resources
+    /// of the agent.
     pub(super) part: Option<(Resources, Amounts)>,
     /// True if a quota limit reduced the resources.
     pub(super) by_limit: bool,

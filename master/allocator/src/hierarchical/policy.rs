@@ -1,4 +1,5 @@
-//! Applies a plugin's [`Policy`]. Only the roles and frameworks whose values have changed move in the tree.
+//! Applies a plugin's [`Policy`]. Only the roles and frameworks whose values have changed move in
+//! the tree.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -44,8 +45,8 @@ impl HierarchicalAllocator {
         }
     }
 
-    /// Returns whether the policy's constraints keep `resources` on `agent` from the client (a framework in a role).
-    /// Constraints never keep a role from its reservations or its guarantee.
+    /// Returns whether the policy's constraints keep `resources` on `agent` from the client (a
+    /// framework in a role). Constraints never keep a role from its reservations or its guarantee.
     pub(super) fn policy_excludes(
         &self,
         client: NodeId,

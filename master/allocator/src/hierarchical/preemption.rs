@@ -34,7 +34,8 @@ impl HierarchicalAllocator {
         Some(due.max(self.due.unwrap_or(0)))
     }
 
-    /// Returns whether an allocation pass must run before a search, because it may make the search unnecessary.
+    /// Returns whether an allocation pass must run before a search, because it may make the search
+    /// unnecessary.
     pub(super) fn awaits_pass(&self, now: Now) -> bool {
         self.due.is_some() && self.last_pass != Some(now.mono_ns)
     }
@@ -45,7 +46,8 @@ impl HierarchicalAllocator {
         occupancy: &dyn Occupancy,
     ) -> Option<Preemption> {
         if let Some((agent, id)) = self.hold_back.preempted() {
-            // The victims have ended. If no offer is on its way, the quotas or the agent have changed.
+            // The victims have ended. If no offer is on its way, the quotas or the agent have
+            // changed.
             if !self.work_queue.is_changed(agent) {
                 self.hold_back.end_hold(agent, id);
                 self.enqueue_agent(now, agent);
@@ -142,8 +144,8 @@ impl HierarchicalAllocator {
         (step, agents.next().map(|(number, _)| number))
     }
 
-    /// Returns the state of the client's demand with the best prospect. Returns `None` if preemption is off or the
-    /// client (a framework in a role) wants no offers.
+    /// Returns the state of the client's demand with the best prospect. Returns `None` if
+    /// preemption is off or the client (a framework in a role) wants no offers.
     pub(super) fn preemption_state(&self, client: NodeId) -> Option<PreemptionState> {
         self.config.preempt_after?;
         self.tree.client_of(client)?.preferences.as_ref()?;

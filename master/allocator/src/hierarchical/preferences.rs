@@ -12,9 +12,11 @@ use crate::{Capabilities, Constraints, FrameworkOptions, Policy};
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Preferences {
     pub(super) capabilities: Capabilities,
-    /// The minimum offer size, as a list of alternatives. An offer must cover at least one. Empty means no minimum.
+    /// The minimum offer size, as a list of alternatives. An offer must cover at least one. Empty
+    /// means no minimum.
     pub(super) minimum: Arc<[Amounts]>,
-    /// True if the framework sets its own minimum offer size instead of using the allocator's default.
+    /// True if the framework sets its own minimum offer size instead of using the allocator's
+    /// default.
     pub(super) has_own_minimum: bool,
     /// Offer constraints; `None` accepts any agent.
     pub(super) constraints: Option<Arc<Constraints>>,
@@ -51,9 +53,9 @@ impl Preferences {
             && (capabilities.reservation_refinement || resource.reservations.len() < 2)
     }
 
-    /// Returns the cost of testing one agent against the framework's offer constraints and its own minimum offer size.
-    /// The cost counts towards the work limit of an allocation pass. A cost of 1 equals testing one agent for a
-    /// framework that sets neither.
+    /// Returns the cost of testing one agent against the framework's offer constraints and its own
+    /// minimum offer size. The cost counts towards the work limit of an allocation pass. A cost of
+    /// 1 equals testing one agent for a framework that sets neither.
     pub(super) fn extra_work(&self) -> usize {
         let alternatives = if self.has_own_minimum { self.minimum.len() } else { 0 };
         let constraints = self.constraints.iter().chain(&self.policy_constraints);
@@ -67,9 +69,9 @@ impl Preferences {
     }
 }
 
-/// Returns whether an offer of `amounts` meets the minimum offer size. `minimum` lists alternatives, of which
-/// the offer must cover one; an empty list means no minimum. An empty offer never suffices, even if an
-/// alternative is all zeros.
+/// Returns whether an offer of `amounts` meets the minimum offer size. `minimum` lists
+/// alternatives, of which the offer must cover one; an empty list means no minimum. An empty offer
+/// never suffices, even if an alternative is all zeros.
 pub(super) fn meets_minimum(amounts: &Amounts, minimum: &[Amounts], is_non_empty: bool) -> bool {
     is_non_empty
         && (minimum.is_empty() || minimum.iter().any(|alternative| amounts.covers(alternative)))

@@ -1,19 +1,20 @@
 //! Quota limits and guarantees of roles.
 //!
-//! A role consumes the reservations of its subtree, used or not, plus the unreserved resources allocated to the
-//! subtree. Revocable resources do not count (Mesos: `consumedQuota`). Two rules restrict the *open* (neither reserved
-//! nor revocable) resources in an offer:
+//! A role consumes the reservations of its subtree, used or not, plus the unreserved resources
+//! allocated to the subtree. Revocable resources do not count (Mesos: `consumedQuota`). Two rules
+//! restrict the *open* (neither reserved nor revocable) resources in an offer:
 //!
-//! - **Limit**: the offer must fit into the remainder of the limit of the role and of each ancestor, and leave room
-//!   there for the unmet guarantees of other sub-roles.
-//! - **Headroom**: the free resources of all active agents must still cover every unmet guarantee. A role may always
-//!   receive the unmet part of its own guarantee.
+//! - **Limit**: the offer must fit into the remainder of the limit of the role and of each
+//!   ancestor, and leave room there for the unmet guarantees of other sub-roles.
+//! - **Headroom**: the free resources of all active agents must still cover every unmet guarantee.
+//!   A role may always receive the unmet part of its own guarantee.
 //!
-//! A role's unmet guarantee is its own shortfall, or the sum of its sub-roles' unmet guarantees if that is larger.
+//! A role's unmet guarantee is its own shortfall, or the sum of its sub-roles' unmet guarantees if
+//! that is larger.
 //!
-//! When a role's consumption drops below its limit again, all free resources are considered for the role. The allocator
-//! also remembers the agents whose resources it withheld for guarantees. When more resources become free, it tries to
-//! offer these agents again, a few at a time.
+//! When a role's consumption drops below its limit again, all free resources are considered for the
+//! role. The allocator also remembers the agents whose resources it withheld for guarantees. When
+//! more resources become free, it tries to offer these agents again, a few at a time.
 
 mod rivals;
 mod role;
@@ -35,28 +36,31 @@ use super::check::require;
 use super::roles::{NodeId, RoleTree};
 use crate::{Quota, Violation};
 
-/// Maximum number of agents with withheld resources that one allocation pass checks again. The allocator withholds free
-/// resources to cover quota guarantees. The limit keeps passes short, and there is rarely enough to spare for offers on
-/// more agents.
+/// Maximum number of agents with withheld resources that one allocation pass checks again. The
+/// allocator withholds free resources to cover quota guarantees. The limit keeps passes short, and
+/// there is rarely enough to spare for offers on more agents.
 const RECHECKS_PER_PASS: usize = 64;
 
 /// The quota consumption of all roles, and the free resources that must cover their guarantees.
 #[derive(Default)]
 pub(super) struct Quotas {
-    /// The roles with quotas and their ancestors, keyed by tree node. Exactly these nodes are pinned in the role tree.
+    /// The roles with quotas and their ancestors, keyed by tree node. Exactly these nodes are
+    /// pinned in the role tree.
     by_role: IdMap<NodeId, RoleQuota>,
     awaited: BTreeMap<AgentId, AwaitedAgent>,
     /// Sum of the free unreserved, non-revocable resources on all active agents.
     free: Amounts,
     /// Sum of the unmet guarantees of the top-level roles.
     unmet: Amounts,
-    /// Minimum offer size. A role has the priority `QuotaPriority::Full` if less than this is left of its quota limit.
+    /// Minimum offer size. A role has the priority `QuotaPriority::Full` if less than this is left
+    /// of its quota limit.
     minimum: Arc<[Amounts]>,
     withheld: WithheldAgents,
-    /// Roles whose [`QuotaPriority`] changed, and which must therefore be moved in the allocation order.
+    /// Roles whose [`QuotaPriority`] changed, and which must therefore be moved in the allocation
+    /// order.
     priority_changes: Vec<NodeId>,
-    /// Roles whose offers were cut by their quota limit and whose consumption has decreased since. They may get offers
-    /// again.
+    /// Roles whose offers were cut by their quota limit and whose consumption has decreased since.
+    /// They may get offers again.
     relieved: BTreeSet<NodeId>,
 }
 
@@ -67,8 +71,8 @@ pub(super) enum QuotaPriority {
     GuaranteeUnmet,
     #[default]
     Normal,
-    /// Too little of the role's limit is left for an offer. The role is served last, and can still get its reserved
-    /// resources.
+    /// Too little of the role's limit is left for an offer. The role is served last, and can still
+    /// get its reserved resources.
     Full,
 }
 
@@ -78,8 +82,9 @@ struct AwaitedAgent {
     used: BTreeMap<String, Resources>,
 }
 
-/// The part of an agent's free resources that quotas allow to be offered to a role. The flags tell whether the role's
-/// own limit (`by_limit`) or the guarantees of other roles (`by_headroom`) made it smaller.
+/// The part of an agent's free resources that quotas allow to be offered to a role. The flags tell
+/// whether the role's own limit (`by_limit`) or the guarantees of other roles (`by_headroom`) made
+/// it smaller.
 #[derive(Clone, Debug, Default)]
 pub(super) struct QuotaAllowance {
     pub(super) resources: Resources,
@@ -126,7 +131,8 @@ impl Quotas {
         &self.free
     }
 
-    /// Iterates over the quotas that apply to the role, nearest first, each with its role and its consumption.
+    /// Iterates over the quotas that apply to the role, nearest first, each with its role and its
+    /// consumption.
     pub(super) fn applying_to(
         &self,
         role: NodeId,
@@ -141,7 +147,8 @@ impl Quotas {
         std::iter::successors(entry(role), move |(_, role_quota)| entry(role_quota.parent?))
     }
 
-    /// Returns a copy of the accounting for `roles`, on which allocations in these roles can be tried out.
+    /// Returns a copy of the accounting for `roles`, on which allocations in these roles can be
+    /// tried out.
     pub(super) fn excerpt(&self, roles: impl IntoIterator<Item = NodeId>) -> Quotas {
         let mut by_role = IdMap::default();
         for (role, role_quota) in roles.into_iter().flat_map(|role| self.chain(role)) {
@@ -226,12 +233,14 @@ impl Quotas {
         self.unmet.add(&growth);
     }
 
-    /// Adds newly allocated resources to the role's consumption. `open` is their unreserved, non-revocable part.
+    /// Adds newly allocated resources to the role's consumption. `open` is their unreserved,
+    /// non-revocable part.
     pub(super) fn charge(&mut self, role: NodeId, open: &Amounts) {
         self.change(role, |consumed| consumed.add(open));
     }
 
-    /// Subtracts released resources from the role's consumption. `open` is their unreserved, non-revocable part.
+    /// Subtracts released resources from the role's consumption. `open` is their unreserved,
+    /// non-revocable part.
     pub(super) fn discharge(&mut self, role: NodeId, open: &Amounts) {
         if self.by_role.contains_key(&role) {
             self.relieve(role, open);
@@ -239,8 +248,8 @@ impl Quotas {
         }
     }
 
-    /// Lowers the consumption of the role and its ancestors. Adds the roles whose limits had restricted offers to
-    /// `relieved`, so that they get offers again.
+    /// Lowers the consumption of the role and its ancestors. Adds the roles whose limits had
+    /// restricted offers to `relieved`, so that they get offers again.
     fn relieve(&mut self, role: NodeId, released: &Amounts) {
         let mut next = Some(role);
         while let Some(role) = next
@@ -261,8 +270,9 @@ impl Quotas {
         for (role, amounts) in self.reserved(total, tree) {
             self.charge(role, &amounts);
         }
-        // A reservation fulfils part of its role's quota guarantee, so fewer free resources may be needed to cover the
-        // guarantees. Check again the agents whose resources were kept out of offers for that purpose.
+        // A reservation fulfils part of its role's quota guarantee, so fewer free resources may be
+        // needed to cover the guarantees. Check again the agents whose resources were kept out of
+        // offers for that purpose.
         self.withheld.mark_all_for_recheck();
     }
 
@@ -289,15 +299,16 @@ impl Quotas {
         total.iter().filter_map(amount).collect()
     }
 
-    /// Records an agent that has not reregistered since the master failover, and counts the reservations in its last
-    /// known `total` towards quotas.
+    /// Records an agent that has not reregistered since the master failover, and counts the
+    /// reservations in its last known `total` towards quotas.
     pub(super) fn await_agent(&mut self, agent: AgentId, total: Resources, tree: &RoleTree) {
         self.end_await(&agent, tree);
         self.reserve(&total, tree);
         self.awaited.insert(agent, AwaitedAgent { total, used: BTreeMap::new() });
     }
 
-    /// Adds to the resources that the role uses on an agent that has not reregistered since the failover.
+    /// Adds to the resources that the role uses on an agent that has not reregistered since the
+    /// failover.
     pub(super) fn charge_awaited(
         &mut self,
         agent: &AgentId,
@@ -311,7 +322,8 @@ impl Quotas {
         self.charge(tree.quota_role(role), &open_amounts(&resources));
     }
 
-    /// Subtracts from the resources that the role uses on an agent that has not reregistered since the failover.
+    /// Subtracts from the resources that the role uses on an agent that has not reregistered since
+    /// the failover.
     pub(super) fn discharge_awaited(
         &mut self,
         agent: &AgentId,
@@ -327,8 +339,8 @@ impl Quotas {
         self.discharge(tree.quota_role(role), &open_amounts(&resources));
     }
 
-    /// Undoes `await_agent` when the agent reregisters or is removed: its reservations and allocations from
-    /// before the master failover stop counting towards quotas.
+    /// Undoes `await_agent` when the agent reregisters or is removed: its reservations and
+    /// allocations from before the master failover stop counting towards quotas.
     pub(super) fn end_await(&mut self, agent: &AgentId, tree: &RoleTree) {
         let Some(AwaitedAgent { total, used }) = self.awaited.remove(agent) else { return };
         self.unreserve(&total, tree);
@@ -358,8 +370,8 @@ impl Quotas {
         }
     }
 
-    /// Returns the roles whose [`QuotaPriority`] changed since the last call, each with its new priority. The caller
-    /// must move them in the allocation order.
+    /// Returns the roles whose [`QuotaPriority`] changed since the last call, each with its new
+    /// priority. The caller must move them in the allocation order.
     pub(super) fn take_priority_changes(&mut self) -> Vec<(NodeId, QuotaPriority)> {
         let changed = std::mem::take(&mut self.priority_changes);
         changed.into_iter().map(|role| (role, self.quota_priority(role))).collect()
@@ -369,17 +381,18 @@ impl Quotas {
         !self.priority_changes.is_empty()
     }
 
-    /// Returns the roles whose offers were restricted by their quota limit, and whose consumption has decreased since
-    /// the last call. These roles may be able to get offers again.
+    /// Returns the roles whose offers were restricted by their quota limit, and whose consumption
+    /// has decreased since the last call. These roles may be able to get offers again.
     pub(super) fn take_relieved(&mut self) -> BTreeSet<NodeId> {
         std::mem::take(&mut self.relieved)
     }
 
-    /// Reduces `resources` to the part that fits the role's limit and leaves enough free for the guarantees of other
-    /// roles.
+    /// Reduces `resources` to the part that fits the role's limit and leaves enough free for the
+    /// guarantees of other roles.
     pub(super) fn allowance(&self, role: NodeId, resources: &Resources) -> QuotaAllowance {
         let mut taken = Amounts::default();
-        // Copy the reserved resources in one step. Inserting them one by one would compare their labels many times.
+        // Copy the reserved resources in one step. Inserting them one by one would compare their
+        // labels many times.
         let exempt = resources.filter(|resource| !is_open(resource));
         let mut allowance = QuotaAllowance { resources: exempt, ..QuotaAllowance::default() };
         for resource in resources.iter().filter(|resource| is_open(resource)) {
@@ -420,9 +433,9 @@ impl Quotas {
         room
     }
 
-    /// Returns how much of a resource a role may get without endangering the guarantees of other roles. That is
-    /// the free amount beyond all unmet guarantees, plus the unmet part of the role's own guarantee
-    /// (`owed`). Returns `None` if no guarantee for the resource is unmet.
+    /// Returns how much of a resource a role may get without endangering the guarantees of other
+    /// roles. That is the free amount beyond all unmet guarantees, plus the unmet part of the
+    /// role's own guarantee (`owed`). Returns `None` if no guarantee for the resource is unmet.
     fn spare(&self, owed: i64, name: &ResourceName) -> Option<i64> {
         let total_unmet = self.unmet.get(name);
         if total_unmet == 0 {
@@ -431,8 +444,8 @@ impl Quotas {
         Some(self.free.get(name).saturating_sub(total_unmet).max(0).saturating_add(owed))
     }
 
-    /// Records that resources of the agent were withheld for quota guarantees. `open` is the agent's free unreserved,
-    /// non-revocable resources.
+    /// Records that resources of the agent were withheld for quota guarantees. `open` is the
+    /// agent's free unreserved, non-revocable resources.
     pub(super) fn withhold(&mut self, agent: AgentIndex, open: &Amounts) {
         self.withheld.add(agent);
         for (name, free) in open.iter() {
@@ -453,37 +466,39 @@ impl Quotas {
         }
     }
 
-    /// Returns whether the role can be allocated the amounts `extra` without exceeding its quota limit.
+    /// Returns whether the role can be allocated the amounts `extra` without exceeding its quota
+    /// limit.
     pub(super) fn has_room(&self, role: NodeId, extra: &Amounts) -> bool {
         extra.iter().all(|(name, needed)| {
             self.room(role, &name).below_limits.is_none_or(|left| left >= needed)
         })
     }
 
-    /// Stops tracking that the agent's resources are kept free for quota guarantees. Call this when the agent is
-    /// removed or has nothing left to offer.
+    /// Stops tracking that the agent's resources are kept free for quota guarantees. Call this when
+    /// the agent is removed or has nothing left to offer.
     pub(super) fn forget_agent(&mut self, agent: AgentIndex) {
         self.withheld.forget(agent);
     }
 
-    /// Returns the agents to put back into the work queue because resources that were withheld for quota guarantees may
-    /// now be offered. That is the case if more is free than the guarantees need. It is also the case if a role's unmet
-    /// guarantee grew, because that role may take the withheld resources.
+    /// Returns the agents to put back into the work queue because resources that were withheld for
+    /// quota guarantees may now be offered. That is the case if more is free than the guarantees
+    /// need. It is also the case if a role's unmet guarantee grew, because that role may take the
+    /// withheld resources.
     pub(super) fn take_agents_to_recheck(&mut self) -> Vec<AgentIndex> {
         let mut names = self.withheld.names.iter();
         let has_spare = names.any(|name| self.spare(0, name).is_none_or(|spare| spare > 0));
         if has_spare || self.withheld.unmet_grew { self.withheld.take_batch() } else { Vec::new() }
     }
 
-    /// Resets the number of agents that `take_agents_to_recheck` may return to `RECHECKS_PER_PASS`. Called after
-    /// each allocation pass.
+    /// Resets the number of agents that `take_agents_to_recheck` may return to `RECHECKS_PER_PASS`.
+    /// Called after each allocation pass.
     pub(super) fn reset_recheck_limit(&mut self) {
         self.withheld.rechecks_left = RECHECKS_PER_PASS;
     }
 
-    /// Checks the incrementally updated quota sums against values computed from scratch. The caller computes `consumed`
-    /// (per role) and `free` from the registered agents. This method adds the consumption on agents that have not
-    /// reregistered since the master failover.
+    /// Checks the incrementally updated quota sums against values computed from scratch. The caller
+    /// computes `consumed` (per role) and `free` from the registered agents. This method adds the
+    /// consumption on agents that have not reregistered since the master failover.
     pub(super) fn check(
         &self,
         tree: &RoleTree,
@@ -533,12 +548,14 @@ pub(super) fn reserved_below(role: &str, total: &Resources) -> Amounts {
     })
 }
 
-/// Returns the role whose quota the resource counts towards, or `None` if it is unreserved or revocable.
+/// Returns the role whose quota the resource counts towards, or `None` if it is unreserved or
+/// revocable.
 fn reserved_for(resource: &Resource) -> Option<&str> {
     resource.reservation_role().filter(|_| !resource.revocable)
 }
 
-/// Returns whether the resource can only be offered whole: a persistent volume, or a disk whose source is not `PATH`.
+/// Returns whether the resource can only be offered whole: a persistent volume, or a disk whose
+/// source is not `PATH`.
 fn is_indivisible(resource: &Resource) -> bool {
     let disk = resource.disk.as_ref();
     disk.is_some_and(|disk| {

@@ -1,7 +1,8 @@
 //! Decides requests for specific resources by the rules of an allocation pass.
 //!
-//! Shares and quotas span agents, so the decision for one agent depends on the rest of the request. A [`Trial`] therefore
-//! applies the request step by step to copies of the affected shares and quotas.
+//! Shares and quotas span agents, so the decision for one agent depends on the rest of the request.
+//! A [`Trial`] therefore applies the request step by step to copies of the affected shares and
+//! quotas.
 
 use mezzo_types::{AgentId, FrameworkId, OfferId, Resources};
 
@@ -93,7 +94,8 @@ struct Trial<'a> {
 }
 
 impl Trial<'_> {
-    /// Adds the request to the caller's share, and rescinds the caller's offers that cover it. Returns their resources.
+    /// Adds the request to the caller's share, and rescinds the caller's offers that cover it.
+    /// Returns their resources.
     fn take_own_offers(&mut self, request: &AgentRequest<'_>) -> Resources {
         let wanted = request.resources.non_shared();
         let mut obtained = Resources::new();
@@ -146,7 +148,8 @@ impl Trial<'_> {
         }
     }
 
-    /// Applies the rules that do not depend on shares or quotas. Returns the agent's free resources.
+    /// Applies the rules that do not depend on shares or quotas. Returns the agent's free
+    /// resources.
     fn check_agent(&self, request: &AgentRequest<'_>) -> Result<&Resources, Conflict> {
         let allocator = self.allocator;
         let number = *allocator.agent_numbers.get(request.agent).ok_or(Conflict::Unavailable)?;
@@ -182,8 +185,8 @@ impl Trial<'_> {
         }
     }
 
-    /// Rescinds the offer if the caller would precede its holder afterwards. The holder's share drops only by the part
-    /// that the caller takes, because the rest is offered again.
+    /// Rescinds the offer if the caller would precede its holder afterwards. The holder's share
+    /// drops only by the part that the caller takes, because the rest is offered again.
     fn take_foreign_offer(&mut self, offer: &OutstandingOffer<'_>, missing: &Resources) -> bool {
         let Some(holder) = self.allocator.tree.find(offer.framework, offer.role) else {
             return false;

@@ -7,10 +7,11 @@
 //!       └─ role `ops` ── own ── framework A in `ops`
 //! ```
 //!
-//! The frameworks of a role are children of its `own_node`, which competes with the child roles at weight 1. Every node
-//! tracks the allocations of its subtree. A node is *live* if a framework in its subtree wants offers, and each node
-//! keeps its live children in allocation order, see [`Rank`]. An allocation re-sorts one node per level. All nodes are
-//! re-sorted only if the proportions of the cluster's resources change, and then once, before the next pass.
+//! The frameworks of a role are children of its `own_node`, which competes with the child roles at
+//! weight 1. Every node tracks the allocations of its subtree. A node is *live* if a framework in
+//! its subtree wants offers, and each node keeps its live children in allocation order, see
+//! [`Rank`]. An allocation re-sorts one node per level. All nodes are re-sorted only if the
+//! proportions of the cluster's resources change, and then once, before the next pass.
 
 mod check;
 mod order;
@@ -51,14 +52,16 @@ impl From<u32> for NodeId {
 }
 
 pub(super) const ROOT: NodeId = NodeId(0);
-/// Name of the `own_node`, which groups the frameworks of a role. It is not a valid role name, so it cannot collide
-/// with a subrole.
+/// Name of the `own_node`, which groups the frameworks of a role. It is not a valid role name, so
+/// it cannot collide with a subrole.
 const OWN: &str = ".";
-/// Spacing of `name_key`, the integer that sorts sibling nodes by name. A new node whose name sorts first or
-/// last is put at most this far from its neighbour, which leaves room for later nodes in between.
+/// Spacing of `name_key`, the integer that sorts sibling nodes by name. A new node whose name sorts
+/// first or last is put at most this far from its neighbour, which leaves room for later nodes in
+/// between.
 const STEP: u64 = 1 << 32;
-/// Minimum spacing of the integers that sort sibling nodes by name (`Node::name_key`). If `make_room`
-/// renumbers n siblings, it leaves a gap of at least n * `GAP` between each two of them.
+/// Minimum spacing of the integers that sort sibling nodes by name (`Node::name_key`). If
+/// `make_room` renumbers n siblings, it leaves a gap of at least n * `GAP` between each two of
+/// them.
 const GAP: u64 = 1 << 8;
 
 /// A leaf of the tree: one framework in one role.
@@ -77,7 +80,8 @@ pub(super) struct Client {
 }
 
 enum Kind {
-    /// A role with its full name, such as `eng/web`. The root of the tree is a `Role` with an empty `path`.
+    /// A role with its full name, such as `eng/web`. The root of the tree is a `Role` with an empty
+    /// `path`.
     Role {
         path: Arc<str>,
     },
@@ -97,23 +101,25 @@ struct Node {
     held: Amounts,
     /// Number of allocations that `allocate` made to the subtree.
     offer_count: u64,
-    /// Virtual time of this node's next offer under [`Sorter::Random`]. The sibling with the smallest `turn` gets the
-    /// offer, and its `turn` then grows by a random amount.
+    /// Virtual time of this node's next offer under [`Sorter::Random`]. The sibling with the
+    /// smallest `turn` gets the offer, and its `turn` then grows by a random amount.
     turn: f64,
-    /// Virtual time of the latest offer to a child of this node. When an idle child wants offers again, its `turn` is
-    /// moved past this time.
+    /// Virtual time of the latest offer to a child of this node. When an idle child wants offers
+    /// again, its `turn` is moved past this time.
     last_turn: f64,
     /// The quota's effect on the allocation order.
     quota_priority: QuotaPriority,
-    /// True if the node must stay in the tree even when it has no children. Set for roles with quotas and their ancestors.
+    /// True if the node must stay in the tree even when it has no children. Set for roles with
+    /// quotas and their ancestors.
     is_pinned: bool,
     /// All children by name, including those that want no offers.
     children: BTreeMap<Arc<str>, NodeId>,
     /// Children whose subtrees have a framework that wants offers, in allocation order.
     order: Siblings,
-    /// The rank under which this node is stored in its parent's `order`, the sorted list of children that want offers.
-    /// `None` if no framework in the node's subtree wants offers. The rank is not updated while the node is the only
-    /// entry of that list, which saves most of the work in trees with few branches.
+    /// The rank under which this node is stored in its parent's `order`, the sorted list of
+    /// children that want offers. `None` if no framework in the node's subtree wants offers. The
+    /// rank is not updated while the node is the only entry of that list, which saves most of the
+    /// work in trees with few branches.
     stored_rank: Option<Rank>,
 }
 
@@ -202,8 +208,8 @@ impl RoleTree {
         self.clients.get(framework)?.get(role).copied()
     }
 
-    /// Returns the nearest pinned role at or above `role`, where the quota accounting for `role` starts. Returns the
-    /// root if there is no such role.
+    /// Returns the nearest pinned role at or above `role`, where the quota accounting for `role`
+    /// starts. Returns the root if there is no such role.
     pub(super) fn quota_role(&self, role: &str) -> NodeId {
         let nodes = role.split('/').scan(ROOT, |node, name| {
             *node = self.child(*node, name)?;
@@ -212,7 +218,8 @@ impl RoleTree {
         nodes.filter(|node| self.nodes[node.index()].is_pinned).last().unwrap_or(ROOT)
     }
 
-    /// Returns the node of a role, and keeps the node in the tree, even if it is empty, until `unpin` is called.
+    /// Returns the node of a role, and keeps the node in the tree, even if it is empty, until
+    /// `unpin` is called.
     pub(super) fn pin(&mut self, role: &str) -> NodeId {
         let node = self.get_or_insert_role(role);
         if !std::mem::replace(&mut self.nodes[node.index()].is_pinned, true) {
@@ -271,7 +278,8 @@ impl RoleTree {
         own.iter().flat_map(|own| self.nodes[own.index()].children.values()).copied().collect()
     }
 
-    /// Removes a node that wants no offers and holds no resources, and any ancestors that become empty.
+    /// Removes a node that wants no offers and holds no resources, and any ancestors that become
+    /// empty.
     pub(super) fn prune(&mut self, node: NodeId) {
         let mut id = node;
         while id != ROOT && self.nodes.get(id.index()).is_some_and(|node| !node.is_needed()) {
@@ -290,7 +298,8 @@ impl RoleTree {
         }
     }
 
-    /// Sets the client's offer preferences. `None` excludes the client (a framework in a role) from allocation.
+    /// Sets the client's offer preferences. `None` excludes the client (a framework in a role) from
+    /// allocation.
     pub(super) fn set_preferences(&mut self, client: NodeId, preferences: Option<Preferences>) {
         if let Kind::Client(client) = &mut self.nodes[client.index()].kind {
             client.preferences = preferences;
@@ -305,16 +314,17 @@ impl RoleTree {
         }
     }
 
-    /// Adds `held` to the resources allocated to `client` (a framework in a role) and to its ancestors.
-    /// `is_first` is true if the client held nothing before on the agent that these resources belong to.
+    /// Adds `held` to the resources allocated to `client` (a framework in a role) and to its
+    /// ancestors. `is_first` is true if the client held nothing before on the agent that these
+    /// resources belong to.
     pub(super) fn charge(&mut self, client: NodeId, held: &Amounts, is_first: bool) {
         self.change_agent_count(client, |count| count + u32::from(is_first));
         self.walk_up(client, |node| node.held.add(held));
     }
 
-    /// Like `charge`, but also counts an offer to the client (a framework in a role). The count breaks ties between
-    /// equal shares. Under [`Sorter::Random`], also draws the client's next position in the allocation order. Used for
-    /// the allocations that `allocate` makes.
+    /// Like `charge`, but also counts an offer to the client (a framework in a role). The count
+    /// breaks ties between equal shares. Under [`Sorter::Random`], also draws the client's next
+    /// position in the allocation order. Used for the allocations that `allocate` makes.
     pub(super) fn charge_offer(&mut self, client: NodeId, held: &Amounts, is_first: bool) {
         self.change_agent_count(client, |count| count + u32::from(is_first));
         if self.role_sorter == Sorter::Random || self.framework_sorter == Sorter::Random {
@@ -326,8 +336,9 @@ impl RoleTree {
         });
     }
 
-    /// Subtracts `held` from the resources allocated to `client` (a framework in a role) and its ancestors.
-    /// `is_last` is true if the client now holds nothing on the agent that these resources belong to.
+    /// Subtracts `held` from the resources allocated to `client` (a framework in a role) and its
+    /// ancestors. `is_last` is true if the client now holds nothing on the agent that these
+    /// resources belong to.
     pub(super) fn discharge(&mut self, client: NodeId, held: &Amounts, is_last: bool) {
         self.change_agent_count(client, |count| count - u32::from(is_last));
         self.walk_up(client, |node| node.held.subtract(held));
@@ -392,8 +403,9 @@ impl RoleTree {
         id
     }
 
-    /// Returns an integer sort key (`Node::name_key`) for a new child `name` of `parent`, such that the
-    /// children's keys are in the same order as their names. Renumbers other children if necessary.
+    /// Returns an integer sort key (`Node::name_key`) for a new child `name` of `parent`, such that
+    /// the children's keys are in the same order as their names. Renumbers other children if
+    /// necessary.
     fn allocate_name_key(&mut self, parent: NodeId, name: &str) -> u64 {
         if let Some(key) = self.unused_name_key(parent, name) {
             return key;
@@ -403,8 +415,8 @@ impl RoleTree {
             .expect("`make_room` should leave a gap of at least `GAP`")
     }
 
-    /// Returns an integer sort key (`Node::name_key`) for a new child `name` of `parent`, between the keys of its
-    /// alphabetical neighbours. Returns `None` if no integer is free between them.
+    /// Returns an integer sort key (`Node::name_key`) for a new child `name` of `parent`, between
+    /// the keys of its alphabetical neighbours. Returns `None` if no integer is free between them.
     fn unused_name_key(&self, parent: NodeId, name: &str) -> Option<u64> {
         let children = &self.nodes[parent.index()].children;
         let key_of =
@@ -422,9 +434,9 @@ impl RoleTree {
         })
     }
 
-    /// Frees an integer sort key (`Node::name_key`) for a new child `name`, by renumbering as few of its
-    /// alphabetical neighbours as necessary. Renumbering all children would make each insertion linear in the
-    /// number of roles.
+    /// Frees an integer sort key (`Node::name_key`) for a new child `name`, by renumbering as few
+    /// of its alphabetical neighbours as necessary. Renumbering all children would make each
+    /// insertion linear in the number of roles.
     fn make_room(&mut self, parent: NodeId, name: &str) {
         let mut reach = 4;
         loop {
@@ -439,8 +451,9 @@ impl RoleTree {
             let last = after.next().map_or(u64::MAX, |(_, id)| self.nodes[id.index()].name_key);
             let count = neighbours.len() as u64;
             let gap = (last - first) / (count + 1);
-            // The required gap between sort keys grows with the number of renumbered siblings. A large, expensive
-            // renumbering then leaves room for many insertions before it is needed again.
+            // The required gap between sort keys grows with the number of renumbered siblings. A
+            // large, expensive renumbering then leaves room for many insertions before it is needed
+            // again.
             if gap >= count * GAP {
                 return self.spread_name_keys(&neighbours, first, gap);
             }
@@ -454,8 +467,8 @@ impl RoleTree {
             .filter(|child| self.nodes[child.index()].stored_rank.is_some())
             .copied();
         let live = Vec::from_iter(live);
-        // Take all these nodes out of the parent's sorted list before putting any back. Sort keys must be unique, and a
-        // node's new key may equal another node's old key.
+        // Take all these nodes out of the parent's sorted list before putting any back. Sort keys
+        // must be unique, and a node's new key may equal another node's old key.
         live.iter().for_each(|child| self.remove_from_order(*child));
         let mut key = first;
         for child in children {
@@ -492,8 +505,8 @@ impl RoleTree {
 mod tests {
     use super::*;
 
-    /// Regression test: inserting sorted names between existing roles took linear time per role. A few hundred
-    /// frameworks with a thousand roles each stalled the master.
+    /// Regression test: inserting sorted names between existing roles took linear time per role. A
+    /// few hundred frameworks with a thousand roles each stalled the master.
     #[test]
     fn new_roles_cost_the_same_however_many_there_are() {
         const ROLES: usize = 20_000;
@@ -511,9 +524,10 @@ mod tests {
         }
     }
 
-    /// Regression test. Sibling roles have `u64` sort keys in the order of their names. Renumbering can leave less than
-    /// `STEP` between the first key and 0, or between the last key and `u64::MAX`. Adding a role before the first or
-    /// after the last then found no free key, and the master crashed with a stack overflow.
+    /// Regression test. Sibling roles have `u64` sort keys in the order of their names. Renumbering
+    /// can leave less than `STEP` between the first key and 0, or between the last key and
+    /// `u64::MAX`. Adding a role before the first or after the last then found no free key, and the
+    /// master crashed with a stack overflow.
     #[test]
     fn first_and_last_roles_find_a_sort_key_after_renumbering() {
         const ROLES: usize = 2_000;

@@ -1,6 +1,7 @@
 //! The schedule by which demands search the cluster for room, a few agents at a time.
 //!
-//! The top-level roles take turns, so that the many demands of one tenant do not delay the demands of another tenant.
+//! The top-level roles take turns, so that the many demands of one tenant do not delay the demands
+//! of another tenant.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,14 +15,16 @@ use super::roles::NodeId;
 /// Number of agents that one step of a search examines, so that the step stays short.
 pub(super) const AGENTS_PER_STEP: usize = 64;
 
-/// Cost of examining one agent for a simple demand, in checks. Looking at one offer costs one check.
+/// Cost of examining one agent for a simple demand, in checks. Looking at one offer costs one
+/// check.
 pub(super) const AGENT_CHECKS: usize = 16;
 
-/// Pause of all searches for each check of a step without a result: about 10 ms after a full step. It bounds the
-/// master's work, however many demands wait.
+/// Pause of all searches for each check of a step without a result: about 10 ms after a full step.
+/// It bounds the master's work, however many demands wait.
 const PAUSE_PER_CHECK: Duration = Duration::from_micros(8);
 
-/// Time after which a search is repeated if the reason for its failure may be brief, such as an unanswered offer.
+/// Time after which a search is repeated if the reason for its failure may be brief, such as an
+/// unanswered offer.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The searches of one kind. Methods ignore a demand whose search has not been started.
@@ -114,7 +117,8 @@ impl Searches {
         Some((due.max(self.paused_until), id, self.by_demand.get(&id)?.cursor))
     }
 
-    /// Pauses all searches in proportion to the cost of a step that had no result, and ends the turn of its role.
+    /// Pauses all searches in proportion to the cost of a step that had no result, and ends the
+    /// turn of its role.
     pub(super) fn pause(&mut self, now: Now, id: DemandId, checks: usize) {
         let checks = u32::try_from(checks.max(AGENT_CHECKS)).unwrap_or(u32::MAX);
         self.paused_until = now.plus(PAUSE_PER_CHECK * checks);
@@ -123,8 +127,9 @@ impl Searches {
         }
     }
 
-    /// Records a step without a result. `rest` is the first position that remains to be examined. Returns true if all
-    /// positions have been examined; the search then starts again after `retry`.
+    /// Records a step without a result. `rest` is the first position that remains to be examined.
+    /// Returns true if all positions have been examined; the search then starts again after
+    /// `retry`.
     pub(super) fn failed(
         &mut self,
         now: Now,

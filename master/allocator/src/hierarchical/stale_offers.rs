@@ -1,8 +1,9 @@
 //! Takes unused offers back for the demands of other frameworks.
 //!
-//! An offer is *stale* once it has been unanswered for [`AllocatorConfig::rescind_after`](crate::AllocatorConfig). Each
-//! stated demand examines the agents of the stale offers, oldest first. Nothing runs unless there are both such offers
-//! and demands.
+//! An offer is *stale* once it has been unanswered for
+//! [`AllocatorConfig::rescind_after`](crate::AllocatorConfig). Each stated demand examines the
+//! agents of the stale offers, oldest first. Nothing runs unless there are both such offers and
+//! demands.
 
 use mezzo_types::{AgentId, Now, OfferId};
 
@@ -67,8 +68,9 @@ impl HierarchicalAllocator {
         Some(rescission)
     }
 
-    /// Serves an overdue demand first on an agent whose offer was declined. Otherwise frameworks that come earlier in the
-    /// allocation order could pass the offer between them, each before it becomes stale.
+    /// Serves an overdue demand first on an agent whose offer was declined. Otherwise frameworks
+    /// that come earlier in the allocation order could pass the offer between them, each before it
+    /// becomes stale.
     pub(super) fn hand_over_declined(
         &mut self,
         now: Now,
@@ -113,7 +115,8 @@ impl HierarchicalAllocator {
         Step { found: None, rest: stale.next().map(|offer| offer.serial) }
     }
 
-    /// Returns the stale offers of the agent without which the claimant would get an offer that fits its demand.
+    /// Returns the stale offers of the agent without which the claimant would get an offer that
+    /// fits its demand.
     fn plan_rescission(
         &self,
         now: Now,

@@ -1,5 +1,5 @@
-//! Tests of the allocator: example tests, and property tests that compare it with a slow reference implementation and
-//! check its invariants.
+//! Tests of the allocator: example tests, and property tests that compare it with a slow reference
+//! implementation and check its invariants.
 
 mod examples;
 mod explain;
@@ -44,7 +44,8 @@ fn reserved(resources: Resources, role: &str) -> Resources {
     resources.map(|resource| resource.reservations = Reservations::static_for(role))
 }
 
-/// Returns one CPU that is reserved for `role` with 10,000 labels, about as many as a role may have on an agent.
+/// Returns one CPU that is reserved for `role` with 10,000 labels, about as many as a role may have
+/// on an agent.
 fn with_many_labels(role: &str) -> Resources {
     cpus_mem(1, 0).push_reservation(&Reservation {
         role: role.into(),

@@ -1,4 +1,5 @@
-//! The allocation trace: `tracing` events for every offer and every skipped client (a framework in a role).
+//! The allocation trace: `tracing` events for every offer and every skipped client (a framework in
+//! a role).
 //!
 //! The trace is normally disabled, and each call then costs one level check.
 

@@ -10,21 +10,24 @@ use super::claimant::{Freed, Trial};
 use super::entitlement::Claim;
 use crate::{Entitlement, HeldOffer, Occupancy, Occupant, Preemption, PreemptionState};
 
-/// Time for which no task is evicted for a demand on an agent after its framework has declined an offer that fitted.
-/// Afterwards that agent is the last choice, because the reason for the decline may have passed.
+/// Time for which no task is evicted for a demand on an agent after its framework has declined an
+/// offer that fitted. Afterwards that agent is the last choice, because the reason for the decline
+/// may have passed.
 const DECLINE_PERIOD: Duration = Duration::from_secs(600);
 
-/// Time that victims may take to end. The demand must still accept the agent then, despite approaching maintenance.
+/// Time that victims may take to end. The demand must still accept the agent then, despite
+/// approaching maintenance.
 const EVICTION_TIME: Duration = Duration::from_secs(60);
 
-/// Number of tasks that are evicted only for their ports. No guarantee covers ports, so without this limit a tiny task
-/// with many ports could empty an agent.
+/// Number of tasks that are evicted only for their ports. No guarantee covers ports, so without
+/// this limit a tiny task with many ports could empty an agent.
 const PORT_VICTIMS_MAX: usize = 1;
 
 type Victims = Vec<((Occupant, Entitlement), Freed)>;
 
 impl Claim<'_> {
-    /// Returns the preemption after which the claimant gets an offer of the agent that fits its demand.
+    /// Returns the preemption after which the claimant gets an offer of the agent that fits its
+    /// demand.
     ///
     /// # Errors
     /// Returns the reason why there is no such preemption.
@@ -77,7 +80,8 @@ impl Claim<'_> {
         })
     }
 
-    /// Small offers to the claimant's own role are included, so that their resources become part of one large offer.
+    /// Small offers to the claimant's own role are included, so that their resources become part of
+    /// one large offer.
     fn may_rescind(&self, now: Now, offer: &HeldOffer<'_>) -> bool {
         let allocator = self.claimant.allocator;
         *offer.role == *self.claimant.client.role
@@ -104,7 +108,8 @@ impl Claim<'_> {
         candidates
     }
 
-    /// Adds the candidates that the claimant is entitled to evict to the trial, until the demand fits.
+    /// Adds the candidates that the claimant is entitled to evict to the trial, until the demand
+    /// fits.
     fn choose(
         &self,
         agent: &Agent,
@@ -138,8 +143,8 @@ impl Claim<'_> {
         Err(failure)
     }
 
-    /// Returns the sort key that prefers an agent that was never declined, then few evictions, then low weights, then
-    /// few rescinded offers.
+    /// Returns the sort key that prefers an agent that was never declined, then few evictions, then
+    /// low weights, then few rescinded offers.
     pub(super) fn cost(&self, preemption: &Preemption) -> impl Ord + use<> {
         let Preemption { agent, offers, victims, .. } = preemption;
         let priority = victims.iter().map(|(victim, _)| self.priority(&victim.role)).max();

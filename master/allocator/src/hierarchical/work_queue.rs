@@ -1,9 +1,9 @@
 //! The work queue for allocation passes.
 //!
-//! An agent whose resources changed is considered for all clients (frameworks in roles). If only a client's preferences
-//! changed, the agents are considered for that client alone. The other clients have already declined the free resources
-//! or cannot use them. The cost of an event therefore depends on what it affects, not on the number of agents times
-//! frameworks.
+//! An agent whose resources changed is considered for all clients (frameworks in roles). If only a
+//! client's preferences changed, the agents are considered for that client alone. The other clients
+//! have already declined the free resources or cannot use them. The cost of an event therefore
+//! depends on what it affects, not on the number of agents times frameworks.
 
 use std::collections::BTreeMap;
 
@@ -11,27 +11,31 @@ use super::agent_set::AgentSet;
 use super::agents::AgentIndex;
 use super::roles::NodeId;
 
-/// Maximum number of concurrent rounds. A *round* checks every agent with free resources, but only for the frameworks
-/// in one subtree of the role tree. With more rounds than this, checking all agents for all frameworks is cheaper.
+/// Maximum number of concurrent rounds. A *round* checks every agent with free resources, but only
+/// for the frameworks in one subtree of the role tree. With more rounds than this, checking all
+/// agents for all frameworks is cheaper.
 const ROUNDS_MAX: usize = 16;
 
 /// Agents and clients (frameworks in roles) that the next passes must consider.
 #[derive(Default)]
 pub(super) struct WorkQueue {
-    /// The *candidates*: active agents with enough free resources for an offer. Only these agents are queued.
+    /// The *candidates*: active agents with enough free resources for an offer. Only these agents
+    /// are queued.
     candidates: AgentSet,
-    /// Agents whose resources changed, to be checked for every framework. They are taken round-robin, starting at the
-    /// agent `next_changed`, so that a frequently changing agent cannot starve the rest.
+    /// Agents whose resources changed, to be checked for every framework. They are taken
+    /// round-robin, starting at the agent `next_changed`, so that a frequently changing agent
+    /// cannot starve the rest.
     changed: AgentSet,
     next_changed: AgentIndex,
-    /// Agents to check only for the listed clients (frameworks in roles), because those clients' decline filters on the
-    /// agent have expired.
+    /// Agents to check only for the listed clients (frameworks in roles), because those clients'
+    /// decline filters on the agent have expired.
     per_client: BTreeMap<AgentIndex, Vec<NodeId>>,
-    /// Rounds in progress. A *round* checks every agent with free resources, but only for the frameworks in one subtree
-    /// of the role tree. Each entry has the root of that subtree and the number of agents left to check.
+    /// Rounds in progress. A *round* checks every agent with free resources, but only for the
+    /// frameworks in one subtree of the role tree. Each entry has the root of that subtree and the
+    /// number of agents left to check.
     rounds: Vec<(NodeId, u64)>,
-    /// The next agent that the entries of `rounds` check. They all share this cursor, which wraps around after the last
-    /// agent.
+    /// The next agent that the entries of `rounds` check. They all share this cursor, which wraps
+    /// around after the last agent.
     next: AgentIndex,
 }
 
@@ -60,8 +64,9 @@ impl WorkQueue {
     pub(super) fn set_candidate(&mut self, agent: AgentIndex, is_candidate: bool) {
         if is_candidate {
             if self.candidates.insert(agent) {
-                // A round (a scan of all candidate agents) ends after a fixed number of agents, and the new candidate
-                // may use up one of those steps. Give each round one more step, so that it still reaches every agent.
+                // A round (a scan of all candidate agents) ends after a fixed number of agents, and
+                // the new candidate may use up one of those steps. Give each round one more step,
+                // so that it still reaches every agent.
                 self.rounds.iter_mut().for_each(|(_, left)| *left += 1);
             }
         } else if self.candidates.remove(agent) {
@@ -88,7 +93,8 @@ impl WorkQueue {
         }
     }
 
-    /// Queues every agent that has enough free resources, to be considered for all clients (frameworks in roles).
+    /// Queues every agent that has enough free resources, to be considered for all clients
+    /// (frameworks in roles).
     pub(super) fn add_all(&mut self) {
         self.changed.insert_all(&self.candidates);
         self.rounds.clear();
@@ -102,11 +108,12 @@ impl WorkQueue {
         }
     }
 
-    /// Queues all agents with enough free resources, to be checked only for the frameworks below `node` in the role
-    /// tree. Such a scan is called a *round*.
+    /// Queues all agents with enough free resources, to be checked only for the frameworks below
+    /// `node` in the role tree. Such a scan is called a *round*.
     pub(super) fn start_round(&mut self, node: NodeId) {
         let candidate_count = self.candidates.len();
-        // There is nothing to add if all agents with enough free resources are already queued for every framework.
+        // There is nothing to add if all agents with enough free resources are already queued for
+        // every framework.
         if candidate_count == self.changed.len() {
             return;
         }
@@ -158,8 +165,8 @@ impl WorkQueue {
         (!nodes.is_empty()).then_some(Item::Subtrees(agent, nodes))
     }
 
-    /// Cancels the scan of all agents that `start_round` began for the role `node`. Called when the role has reached
-    /// its quota limit.
+    /// Cancels the scan of all agents that `start_round` began for the role `node`. Called when the
+    /// role has reached its quota limit.
     pub(super) fn end_round(&mut self, node: NodeId) {
         self.rounds.retain(|(other, _)| *other != node);
     }
@@ -192,8 +199,8 @@ mod tests {
         assert_eq!(work_queue.next(), Some(Item::AllClients(agent(2))));
         assert_eq!(work_queue.next(), Some(Item::Subtrees(agent(1), vec![second_node])));
         assert_eq!(work_queue.next(), Some(Item::Subtrees(agent(0), vec![first_node])));
-        // A second round (scan of all agents) joins the running round at its current agent, and wraps around to visit
-        // the agents that it missed.
+        // A second round (scan of all agents) joins the running round at its current agent, and
+        // wraps around to visit the agents that it missed.
         work_queue.start_round(second_node);
         assert_eq!(
             work_queue.next(),

@@ -15,7 +15,8 @@ use crate::error::{AuthorityError, Result};
 use crate::store::{Locked, now};
 use crate::{Presence, quorum};
 
-/// Interval for recording the machines that are gone. By default, the registry keeps a gone agent for two weeks.
+/// Interval for recording the machines that are gone. By default, the registry keeps a gone agent
+/// for two weeks.
 const NOTE_INTERVAL: Duration = Duration::from_mins(15);
 
 impl Authority {

@@ -1,4 +1,5 @@
-//! Removals that need no administrator: a machine leaves, or a new machine replaces a machine that is gone.
+//! Removals that need no administrator: a machine leaves, or a new machine replaces a machine that
+//! is gone.
 
 use std::time::Duration;
 
@@ -9,10 +10,11 @@ use super::{Change, Records};
 use crate::Agents;
 use crate::error::{AuthorityError, Result, below};
 
-/// Number of revocations above which only administrators can add more. Every daemon has a copy, and a stolen agent token
-/// can join and leave endlessly.
+/// Number of revocations above which only administrators can add more. Every daemon has a copy, and
+/// a stolen agent token can join and leave endlessly.
 const REVOCATIONS_MAX: usize = 100_000;
-/// Maximum number of machines that [`Records::note_gone`] changes, so that the changes fit into one commit.
+/// Maximum number of machines that [`Records::note_gone`] changes, so that the changes fit into one
+/// commit.
 const NOTES_MAX: usize = 1000;
 
 impl Records {
@@ -35,7 +37,8 @@ impl Records {
         Ok(changes)
     }
 
-    /// Returns the machines that have a name of `machine`. Fails unless all these machines are gone.
+    /// Returns the machines that have a name of `machine`. Fails unless all these machines are
+    /// gone.
     pub(crate) fn gone_owners(&self, machine: &Machine, agents: &Agents) -> Result<Vec<&Member>> {
         let mut owners = Vec::new();
         for name in machine.all_names() {

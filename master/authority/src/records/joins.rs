@@ -18,8 +18,8 @@ const LOGINS_MAX: usize = 100;
 type Keys = BTreeMap<Holder, Fingerprint>;
 
 impl Records {
-    /// Adds a machine, or adds keys and hosts to the caller's machine. A request that adds nothing also works with a
-    /// token that is no longer valid.
+    /// Adds a machine, or adds keys and hosts to the caller's machine. A request that adds nothing
+    /// also works with a token that is no longer valid.
     pub(crate) fn join(
         &self,
         now: Duration,
@@ -29,7 +29,8 @@ impl Records {
     ) -> Result<Vec<Change>> {
         let machine = machine.normalized()?;
         let own = self.own_member(&machine.name, keys)?;
-        // Check a repeated join too: a signing request can be replayed, and a master's response contains the CA's key.
+        // Check a repeated join too: a signing request can be replayed, and a master's response
+        // contains the CA's key.
         let token = self.token(secret)?;
         let kind = token.info.purpose.kind();
         // An agent's key identifies its machine when a router is added, and the other way round.
@@ -43,7 +44,8 @@ impl Records {
         let used = token.redeem(now, &Vec::from_iter(keys.values().copied()));
         let mut member = Member::new(machine, keys.clone(), now);
         if let Some(own) = own {
-            // Keep the earlier hosts reserved, because certificates that contain them are still valid.
+            // Keep the earlier hosts reserved, because certificates that contain them are still
+            // valid.
             member.machine.hosts.extend(own.machine.hosts.clone());
             member.keys.extend(&own.keys);
             member = Member { machine: member.machine.normalized()?, keys: member.keys, ..*own };
@@ -72,7 +74,8 @@ impl Records {
         };
         let used = token.redeem(now, &[key]);
         if self.user(name).is_ok_and(|user| user.keys.contains(&key)) {
-            // The caller is already logged in. Use up a fresh token anyway, because its owner takes it for used.
+            // The caller is already logged in. Use up a fresh token anyway, because its owner takes
+            // it for used.
             return Ok(used.into_iter().flatten().collect());
         }
         let (used, mut user) = (used?, self.user(name)?.clone());
@@ -85,14 +88,16 @@ impl Records {
         Ok(used.into_iter().chain([Change::User(name.clone(), Some(user))]).collect())
     }
 
-    /// Records the leader's own machine, which is missing after `mezzo cluster init` and may be missing after a restore.
+    /// Records the leader's own machine, which is missing after `mezzo cluster init` and may be
+    /// missing after a restore.
     pub(crate) fn adopt(&self, now: Duration, member: &Member) -> Vec<Change> {
         let is_new = matches!(self.own_member(&member.machine.name, &member.keys), Ok(None))
             && self.check_names_free(&member.machine, None).is_ok();
         if is_new { self.put_machine(now, member.clone()) } else { Vec::new() }
     }
 
-    /// Stores a machine. If a machine with that name was removed, allows new sessions of its principals.
+    /// Stores a machine. If a machine with that name was removed, allows new sessions of its
+    /// principals.
     fn put_machine(&self, now: Duration, member: Member) -> Vec<Change> {
         let mut changes = Vec::from_iter(own_principals(&member).filter_map(|principal| {
             let mut cutoff = *self.roster.cutoffs.get(&principal)?;

@@ -7,7 +7,8 @@ use mezzo_enrollment::{Holder, Member, Purpose, User};
 
 use super::{Change, Records};
 
-/// Time for which a revocation outlasts the last certificate. It covers clock skew, and the 12 hours of a session.
+/// Time for which a revocation outlasts the last certificate. It covers clock skew, and the 12
+/// hours of a session.
 const MARGIN: Duration = Duration::from_hours(24);
 
 impl Records {
@@ -43,8 +44,8 @@ impl Records {
         keys.chain(cutoffs.map(|(name, _)| Change::Cutoff(name.clone(), None))).collect()
     }
 
-    /// Repeats the removals that this master's stored roster shows and the records lack. Restoring an older backup would
-    /// otherwise let those machines and users in again.
+    /// Repeats the removals that this master's stored roster shows and the records lack. Restoring
+    /// an older backup would otherwise let those machines and users in again.
     pub(crate) fn repeat_removals(&self, now: Duration, stored: &Roster) -> Vec<Change> {
         let is_lost = |key: &Fingerprint| {
             stored.revoked_keys.get(key).is_some_and(|until| *until >= now.as_secs())

@@ -32,7 +32,8 @@ enum TokenState {
 }
 
 impl TokenRecord {
-    /// Checks that the holder of `keys` may use the token. Returns the change that uses it up, if it works only once.
+    /// Checks that the holder of `keys` may use the token. Returns the change that uses it up, if
+    /// it works only once.
     pub(super) fn redeem(&self, now: Duration, keys: &[Fingerprint]) -> Result<Option<Change>> {
         match self.state {
             TokenState::Revoked => Err(AuthorityError::TokenRevoked),

@@ -7,7 +7,8 @@ use crate::master::Master;
 use crate::refusal::{Refusal, invalid};
 
 impl Master {
-    /// Rejects an id of another cluster and a forged id. Rejects a new agent while the master's disk is full.
+    /// Rejects an id of another cluster and a forged id. Rejects a new agent while the master's
+    /// disk is full.
     pub(super) fn check_agent_id(
         &self,
         now: Now,
@@ -34,9 +35,9 @@ impl Master {
         Ok(())
     }
 
-    /// Rejects a caller that registers under the id of an agent that belongs to another principal. The
-    /// caller would otherwise get that agent's tasks and their secrets. A caller without a principal is allowed,
-    /// because that occurs only if the cluster does not authenticate agents.
+    /// Rejects a caller that registers under the id of an agent that belongs to another principal.
+    /// The caller would otherwise get that agent's tasks and their secrets. A caller without a
+    /// principal is allowed, because that occurs only if the cluster does not authenticate agents.
     pub(super) fn check_agent_principal(
         &self,
         claimed_id: Option<&AgentId>,
@@ -44,7 +45,8 @@ impl Master {
     ) -> Result<(), Refusal> {
         let Some(agent) = claimed_id.and_then(|id| self.agents.get(id)) else { return Ok(()) };
         let (Some(owner), Some(caller)) = (agent.principal(), principal) else { return Ok(()) };
-        // Allow a new principal for a drained, disconnected agent, which has no tasks or secrets to protect.
+        // Allow a new principal for a drained, disconnected agent, which has no tasks or secrets to
+        // protect.
         let is_drained = agent.deactivated
             && agent.link().is_none()
             && agent.tasks().is_empty()

@@ -1,6 +1,8 @@
-//! Agents that are suspect, are shutting down or have problems, and the frameworks that want to know.
+//! Agents that are suspect, are shutting down or have problems, and the frameworks that want to
+//! know.
 //!
-//! A condition changes neither the state of an agent nor the states of its tasks. The registry does not store it.
+//! A condition changes neither the state of an agent nor the states of its tasks. The registry does
+//! not store it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +19,8 @@ use crate::master::Master;
 use crate::output::Output;
 use crate::tasks::time_info;
 
-/// Maximum number of agents in one event, which keeps the event far below the size that gRPC clients accept.
+/// Maximum number of agents in one event, which keeps the event far below the size that gRPC
+/// clients accept.
 const EVENT_AGENTS_MAX: usize = 256;
 
 /// The failure detector's opinion of a silent agent.
@@ -40,8 +43,9 @@ pub(crate) struct Condition {
 }
 
 impl Condition {
-    /// Returns whether frameworks with the capability get no offers of the agent. An agent with a problem stays on offer,
-    /// for the tasks that the problem does not affect, and for the destruction of volumes.
+    /// Returns whether frameworks with the capability get no offers of the agent. An agent with a
+    /// problem stays on offer, for the tasks that the problem does not affect, and for the
+    /// destruction of volumes.
     fn withholds_offers(&self) -> bool {
         self.suspicion.is_some() || self.shutting_down
     }
@@ -88,7 +92,8 @@ impl Conditions {
         self.problem_count
     }
 
-    /// Starts sending agent conditions on a stream. Its framework needs no capability for these events.
+    /// Starts sending agent conditions on a stream. Its framework needs no capability for these
+    /// events.
     pub(crate) fn watch(&mut self, stream: StreamId, output: &mut Output) {
         self.watchers.insert(stream);
         self.send_all(stream, output);
@@ -99,8 +104,8 @@ impl Conditions {
         self.watchers.remove(&stream);
     }
 
-    /// Ends the condition of an agent that became unreachable or was removed. Call this after the status updates of its
-    /// tasks, or frameworks would take the tasks for healthy in between.
+    /// Ends the condition of an agent that became unreachable or was removed. Call this after the
+    /// status updates of its tasks, or frameworks would take the tasks for healthy in between.
     pub(super) fn forget(&mut self, agent: &AgentId, output: &mut Output) {
         self.set(agent, Condition::default(), output);
     }
@@ -166,7 +171,8 @@ impl Master {
         }
     }
 
-    /// Sets an agent's condition, and keeps a suspect or leaving agent away from the frameworks with the capability.
+    /// Sets an agent's condition, and keeps a suspect or leaving agent away from the frameworks
+    /// with the capability.
     pub(super) fn set_condition(&mut self, now: Now, id: &AgentId, condition: Condition) {
         if self.agents.get(id).is_none_or(|agent| agent.is_unreachable()) {
             return;

@@ -12,8 +12,8 @@ use crate::master::Master;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct AgentContact {
     pub link: Option<LinkId>,
-    /// The agent's port at the source address of its last connection. The address that the agent reports is not used,
-    /// because an agent could then aim the master's probes at any host.
+    /// The agent's port at the source address of its last connection. The address that the agent
+    /// reports is not used, because an agent could then aim the master's probes at any host.
     pub address: Option<SocketAddr>,
     /// True if probes of `address` fail even while the agent runs.
     pub port_blocked: bool,

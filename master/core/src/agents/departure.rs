@@ -19,7 +19,8 @@ use crate::tasks::lost_or;
 use crate::timers::Timer;
 
 impl Master {
-    /// Removes an agent that unregisters. As in Mesos, its tasks become TASK_LOST, even for PARTITION_AWARE frameworks.
+    /// Removes an agent that unregisters. As in Mesos, its tasks become TASK_LOST, even for
+    /// PARTITION_AWARE frameworks.
     pub(crate) fn unregister(&mut self, now: Now, id: &AgentId) {
         let link = self.agents.get(id).and_then(|agent| agent.link());
         let message = format!("Agent '{id}' left the cluster");
@@ -75,8 +76,8 @@ impl Master {
         Some(position)
     }
 
-    /// Removes an agent whose machine went down for maintenance. Its tasks become TASK_LOST, as in Mesos. The agent
-    /// kills them, and joins with a new id once the machine is up again.
+    /// Removes an agent whose machine went down for maintenance. Its tasks become TASK_LOST, as in
+    /// Mesos. The agent kills them, and joins with a new id once the machine is up again.
     pub(crate) fn remove_for_maintenance(&mut self, now: Now, id: &AgentId) {
         let link = self.agents.get(id).and_then(|agent| agent.link());
         let message = format!("The machine of agent '{id}' is down for maintenance");
@@ -86,8 +87,9 @@ impl Master {
         }
     }
 
-    /// Removes a disconnected agent if its host has rebooted and joined as a new agent. Its tasks end as after any
-    /// reboot. A host that crashes does not close its connection, so the new agent can join before the disconnection.
+    /// Removes a disconnected agent if its host has rebooted and joined as a new agent. Its tasks
+    /// end as after any reboot. A host that crashes does not close its connection, so the new agent
+    /// can join before the disconnection.
     pub(super) fn remove_if_replaced(&mut self, now: Now, id: &AgentId) {
         let agent = self.agents.get(id).filter(|agent| agent.link().is_none());
         let Some(successor) = agent.and_then(|agent| agent.successor.clone()) else { return };
@@ -99,7 +101,8 @@ impl Master {
         self.remove_with_tasks(now, id, &message, gone);
     }
 
-    /// Removes an agent, and ends its tasks and operations. Returns the log position of its removal.
+    /// Removes an agent, and ends its tasks and operations. Returns the log position of its
+    /// removal.
     fn remove_with_tasks(
         &mut self,
         now: Now,
@@ -139,8 +142,8 @@ impl Master {
         });
     }
 
-    /// Removes the agent from the master's state and returns its record. The caller must remove the agent's tasks from
-    /// their frameworks.
+    /// Removes the agent from the master's state and returns its record. The caller must remove the
+    /// agent's tasks from their frameworks.
     fn take_agent(&mut self, now: Now, id: &AgentId) -> Option<Agent> {
         self.unlink(now, id);
         self.cancel_removal(id);
@@ -155,8 +158,9 @@ impl Master {
         Some(agent)
     }
 
-    /// Reports the tasks of a removed agent as ended and removes them from the registry. `final_state` chooses
-    /// the state and reason, given whether the framework is PARTITION_AWARE. Terminal tasks keep their state.
+    /// Reports the tasks of a removed agent as ended and removes them from the registry.
+    /// `final_state` chooses the state and reason, given whether the framework is PARTITION_AWARE.
+    /// Terminal tasks keep their state.
     fn end_tasks(
         &mut self,
         now: Now,
@@ -170,8 +174,8 @@ impl Master {
             let Some(framework) = self.frameworks.get_mut(framework_id) else { continue };
             let (state, reason) = final_state(framework.partition_aware());
             let Some(mut task) = framework.task_mut(id) else { continue };
-            // No resources need to be released, because the agent was already removed from the allocator with all its
-            // allocations.
+            // No resources need to be released, because the agent was already removed from the
+            // allocator with all its allocations.
             task.holds_resources = false;
             let status = task.final_status(now, state, reason, message);
             if !task.terminal_status_sent() {
@@ -190,8 +194,8 @@ impl Master {
         self.manage_all_unattended(now, agent.tasks());
     }
 
-    /// Removes each framework of the `lost` tasks if it is unattended (runs without a scheduler) and has no tasks left.
-    /// See `manage_unattended`.
+    /// Removes each framework of the `lost` tasks if it is unattended (runs without a scheduler)
+    /// and has no tasks left. See `manage_unattended`.
     pub(super) fn manage_all_unattended(
         &mut self,
         now: Now,
@@ -202,9 +206,10 @@ impl Master {
         frameworks.into_iter().for_each(|framework| self.manage_unattended(now, framework));
     }
 
-    /// Removes an agent and its tasks without notifying frameworks. No notification is needed in the two cases that use
-    /// this. Either the agent was unreachable for too long, and frameworks were already told that its tasks are
-    /// unreachable. Or the agent is disconnected and has no tasks.
+    /// Removes an agent and its tasks without notifying frameworks. No notification is needed in
+    /// the two cases that use this. Either the agent was unreachable for too long, and frameworks
+    /// were already told that its tasks are unreachable. Or the agent is disconnected and has no
+    /// tasks.
     pub(crate) fn forget_agent(&mut self, now: Now, id: &AgentId) {
         let Some(agent) = self.take_agent(now, id) else { return };
         self.output.persist(CommandKind::RemoveAgent(RemoveAgent { agent_id: id.to_string() }));

@@ -1,8 +1,10 @@
-//! Fast reregistration, in which an agent sends a digest (hash) of its tasks instead of the full task list.
+//! Fast reregistration, in which an agent sends a digest (hash) of its tasks instead of the full
+//! task list.
 //!
-//! If the digest matches the tasks in the registry, the agent's resources are offered immediately. The master requests
-//! the task details later, from a few agents at a time, so that a new leader of a large cluster serves its frameworks
-//! first. The same request asks for the tasks that completed under earlier leaders.
+//! If the digest matches the tasks in the registry, the agent's resources are offered immediately.
+//! The master requests the task details later, from a few agents at a time, so that a new leader of
+//! a large cluster serves its frameworks first. The same request asks for the tasks that completed
+//! under earlier leaders.
 
 use std::collections::BTreeSet;
 
@@ -19,14 +21,15 @@ use crate::tasks::{ExecutorKey, completed_views, described_view};
 /// Maximum number of outstanding requests for task lists.
 const REQUESTS_MAX: usize = 64;
 
-/// Maximum number of completed tasks that a new leader requests from all agents together. About as many fit into its
-/// history.
+/// Maximum number of completed tasks that a new leader requests from all agents together. About as
+/// many fit into its history.
 const COMPLETED_MAX: usize = 100_000;
-/// Maximum number of completed tasks that a new leader requests from one agent. An agent keeps no more.
+/// Maximum number of completed tasks that a new leader requests from one agent. An agent keeps no
+/// more.
 const COMPLETED_PER_AGENT_MAX: usize = 1000;
 
-/// Connected agents whose task details the master still lacks: `queued` are yet to be asked for their task
-/// list, and `requested` have not answered. An agent is in at most one of the two sets.
+/// Connected agents whose task details the master still lacks: `queued` are yet to be asked for
+/// their task list, and `requested` have not answered. An agent is in at most one of the two sets.
 #[derive(Debug, Default)]
 pub(crate) struct Descriptions {
     queued: BTreeSet<AgentId>,
@@ -45,25 +48,26 @@ impl Descriptions {
 }
 
 impl Master {
-    /// Returns whether the agent's digest matches: the agent runs exactly the tasks that the registry lists for it, and
-    /// has the current `FrameworkInfo` of their frameworks.
+    /// Returns whether the agent's digest matches: the agent runs exactly the tasks that the
+    /// registry lists for it, and has the current `FrameworkInfo` of their frameworks.
     pub(super) fn digest_matches(&self, id: Option<&AgentId>, register: &Register) -> bool {
         let Some(agent) = id.and_then(|id| self.agents.get(id)) else { return false };
-        // If the agent was unreachable or has rebooted, the master must send frameworks an update for each task. That
-        // needs the agent's full task list, not only a digest (hash) of it.
+        // If the agent was unreachable or has rebooted, the master must send frameworks an update
+        // for each task. That needs the agent's full task list, not only a digest (hash) of it.
         if agent.is_unreachable() || agent.boot_id != register.boot_id {
             return false;
         }
         let last_received = last_launch(register);
         let mut tasks = agent.tasks().iter().map(|(owner, id)| self.frameworks.task(owner, id));
-        // The digest is a hash of the agent's task ids, and frameworks can reuse task ids. If a launch never reached
-        // the agent, the same id in the digest could belong to an earlier task. So trust the digest only if the agent
-        // has received the launch of every task.
+        // The digest is a hash of the agent's task ids, and frameworks can reuse task ids. If a
+        // launch never reached the agent, the same id in the digest could belong to an earlier
+        // task. So trust the digest only if the agent has received the launch of every task.
         let all_launches_arrived = tasks.all(|task| {
             task.is_some_and(|task| task.holds_resources && task.launch <= last_received)
         });
-        // The master must already know every executor that the agent reports. The registry does not record executors,
-        // so a new leader needs the full report to learn their resources and roles.
+        // The master must already know every executor that the agent reports. The registry does not
+        // record executors, so a new leader needs the full report to learn their resources and
+        // roles.
         let mut executors = register.executors.iter().map(|executor| {
             let info = executor.executor_info.as_ref()?;
             let key: ExecutorKey =
@@ -80,7 +84,8 @@ impl Master {
         all_launches_arrived && digest.as_bytes() == register.task_digest
     }
 
-    /// Queues a request for the agent's task list if the details of any task, or its completed tasks, are missing.
+    /// Queues a request for the agent's task list if the details of any task, or its completed
+    /// tasks, are missing.
     pub(super) fn queue_task_list_request(&mut self, id: &AgentId) {
         let Some(agent) = self.agents.get(id) else { return };
         let task = |(owner, id): &(FrameworkId, TaskId)| self.frameworks.task(owner, id);
@@ -112,8 +117,8 @@ impl Master {
         }
     }
 
-    /// Fills in task details from an agent's task list. Tasks whose details are already known, such as tasks launched
-    /// after the registration, are skipped.
+    /// Fills in task details from an agent's task list. Tasks whose details are already known, such
+    /// as tasks launched after the registration, are skipped.
     pub(super) fn describe_tasks(&mut self, now: Now, id: &AgentId, mut list: TaskList) {
         if !self.descriptions.requested.remove(id) {
             return;

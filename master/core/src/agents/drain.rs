@@ -10,11 +10,13 @@
 //!
 //! REACTIVATE_AGENT returns a deactivated or DRAINED agent to service.
 //!
-//! The agent kills its tasks itself. The master sends `Drain` when the drain starts, and again after every registration
-//! during the drain. If no `Drain` follows a registration, the agent concludes that the drain is over.
+//! The agent kills its tasks itself. The master sends `Drain` when the drain starts, and again
+//! after every registration during the drain. If no `Drain` follows a registration, the agent
+//! concludes that the drain is over.
 //!
-//! A graceful drain begins with a wait, during which frameworks get inverse offers and move their tasks. The agent gets
-//! no `Drain` until the wait ends, so REACTIVATE_AGENT can cancel the drain. `move_timeout` is set only during the wait.
+//! A graceful drain begins with a wait, during which frameworks get inverse offers and move their
+//! tasks. The agent gets no `Drain` until the wait ends, so REACTIVATE_AGENT can cancel the drain.
+//! `move_timeout` is set only during the wait.
 
 use std::time::Duration;
 
@@ -43,7 +45,8 @@ impl Agent {
 }
 
 impl Master {
-    /// Handles DRAIN_AGENT. A disconnected agent is notified when it returns. A repeated call replaces the settings.
+    /// Handles DRAIN_AGENT. A disconnected agent is notified when it returns. A repeated call
+    /// replaces the settings.
     pub(crate) fn drain_agent(
         &mut self,
         now: Now,
@@ -132,7 +135,8 @@ impl Master {
         Ok(position)
     }
 
-    /// Persists the agent's deactivation and drain state, and stops its offers if it is deactivated.
+    /// Persists the agent's deactivation and drain state, and stops its offers if it is
+    /// deactivated.
     fn set_drain_state(
         &mut self,
         now: Now,
@@ -148,7 +152,8 @@ impl Master {
         };
         let position = self.persist_agent(Now { unix_ns: since_unix_ns, ..now }, id, state);
         if let Some(agent) = self.agents.get_mut(id) {
-            // Later offers and messages about the agent must wait until this log entry is committed.
+            // Later offers and messages about the agent must wait until this log entry is
+            // committed.
             agent.depend_on(position);
         }
         if deactivated {
@@ -159,26 +164,29 @@ impl Master {
         position
     }
 
-    /// Resends `Drain` to a reregistering agent, even if the master considers the drain complete. The agent may have
-    /// lost its on-disk record of the drain. It may also have received a delayed launch, whose task it must now kill.
+    /// Resends `Drain` to a reregistering agent, even if the master considers the drain complete.
+    /// The agent may have lost its on-disk record of the drain. It may also have received a delayed
+    /// launch, whose task it must now kill.
     pub(crate) fn repeat_drain(&mut self, link: LinkId, id: &AgentId) {
         let Some(agent) = self.agents.get(id) else { return };
         let Some((info, _)) = &agent.drain else { return };
         if info.config.move_timeout.is_none() {
             let message = Drain { config: Some(info.config), ended: false };
-            // `Drain` need not wait for a commit, hence `Position(0)`. It is queued behind `Registered`, which is sent
-            // only after the log entries about this agent are committed.
+            // `Drain` need not wait for a commit, hence `Position(0)`. It is queued behind
+            // `Registered`, which is sent only after the log entries about this agent are
+            // committed.
             self.output.send_agent(link, master_to_agent::Message::Drain(message), Position(0));
         }
         self.agents.work_ended(id);
     }
 
-    /// Ends the wait of graceful drains. Completes the drain of idle agents, and marks them gone if the operator
-    /// requested that.
+    /// Ends the wait of graceful drains. Completes the drain of idle agents, and marks them gone if
+    /// the operator requested that.
     pub(crate) fn complete_drains(&mut self, now: Now) {
         while let Some(id) = self.agents.next_maybe_drained() {
             let Some(agent) = self.agents.get(&id) else { continue };
-            // The master's records of a disconnected agent may be out of date, so wait until the agent reconnects.
+            // The master's records of a disconnected agent may be out of date, so wait until the
+            // agent reconnects.
             if !agent.is_draining() || agent.link().is_none() {
                 continue;
             }
@@ -212,7 +220,8 @@ impl Master {
 }
 
 impl Master {
-    /// Returns whether the agent runs a task that its framework may still move. A disconnected scheduler may return.
+    /// Returns whether the agent runs a task that its framework may still move. A disconnected
+    /// scheduler may return.
     fn has_movable_task(&self, id: &AgentId, agent: &Agent) -> bool {
         agent.tasks().iter().filter(|task| self.is_running(task)).any(|(framework, _)| {
             self.frameworks.get(framework).is_some_and(|framework| !framework.is_unattended())
@@ -225,8 +234,8 @@ impl Master {
         task.is_some_and(|task| !mezzo_types::is_terminal(task.state))
     }
 
-    /// Returns whether all tasks and operations on the agent have ended. Acknowledgements are not required, because a
-    /// framework that never acknowledges would otherwise block the drain.
+    /// Returns whether all tasks and operations on the agent have ended. Acknowledgements are not
+    /// required, because a framework that never acknowledges would otherwise block the drain.
     fn is_idle(&self, agent: &Agent) -> bool {
         !agent.tasks().iter().any(|task| self.is_running(task))
             && agent.ending_resources.is_empty()

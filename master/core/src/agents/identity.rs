@@ -1,4 +1,5 @@
-//! The facts by which the cluster network (`mezzo-master-state`) recognises an agent and its machine.
+//! The facts by which the cluster network (`mezzo-master-state`) recognises an agent and its
+//! machine.
 
 use std::net::IpAddr;
 

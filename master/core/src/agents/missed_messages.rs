@@ -22,9 +22,9 @@ impl Master {
     ) {
         let task_owners = register.tasks.iter().map(|t| t.framework_id.as_str());
         let executor_owners = register.executors.iter().map(|e| e.framework_id.as_str());
-        // Include the frameworks whose tasks the agent is already shutting down. The agent's report that those tasks
-        // ended may have been lost with an earlier connection. Another `ShutdownFramework` makes the agent repeat the
-        // report.
+        // Include the frameworks whose tasks the agent is already shutting down. The agent's report
+        // that those tasks ended may have been lost with an earlier connection. Another
+        // `ShutdownFramework` makes the agent repeat the report.
         let ending_task_owners = register.ending_tasks.iter().map(|t| t.framework_id.as_str());
         let owners: BTreeSet<&str> =
             task_owners.chain(executor_owners).chain(ending_task_owners).collect();
@@ -34,12 +34,12 @@ impl Master {
             }
             let shutdown = ShutdownFramework { framework_id: owner.to_owned() };
             let message = master_to_agent::Message::ShutdownFramework(shutdown);
-            // Wait until the framework's removal is committed. Otherwise a master crash could bring the framework back
-            // after its tasks were killed.
+            // Wait until the framework's removal is committed. Otherwise a master crash could bring
+            // the framework back after its tasks were killed.
             self.output.send_agent(link, message, self.output.last_position());
         }
-        // Send at most one `UpdateFramework` per framework, even if the agent lists a framework many times, because
-        // each message copies the `FrameworkInfo`.
+        // Send at most one `UpdateFramework` per framework, even if the agent lists a framework
+        // many times, because each message copies the `FrameworkInfo`.
         let mut seen_ids = BTreeSet::new();
         for info in register
             .frameworks
@@ -63,8 +63,8 @@ impl Master {
             Some(agent) => agent.tasks().iter().filter_map(|key| self.pending_kill(key)).collect(),
             None => Vec::new(),
         };
-        // Kill the tasks on this agent whose ids are now in use on other agents. Frameworks reused these ids while the
-        // master had no record of this agent.
+        // Kill the tasks on this agent whose ids are now in use on other agents. Frameworks reused
+        // these ids while the master had no record of this agent.
         kills.extend(duplicates.into_iter().map(|(framework, task)| KillTask {
             framework_id: framework.to_string(),
             task_id: task.to_string(),

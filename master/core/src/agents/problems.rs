@@ -1,4 +1,5 @@
-//! The problems that agents report about their machines. They reach all schedulers, so their size and rate are limited.
+//! The problems that agents report about their machines. They reach all schedulers, so their size
+//! and rate are limited.
 
 use std::num::NonZeroU64;
 
@@ -12,8 +13,8 @@ use crate::master::Master;
 /// Rate of reports on one connection. An agent checks its machine only every few seconds.
 const REPORT_RATE: Rate = Rate { per_second: NonZeroU64::MIN, burst: 60 };
 
-/// Maximum number of agents whose problems keep their messages. The conditions of all agents must fit into the queue of
-/// a scheduler that subscribes.
+/// Maximum number of agents whose problems keep their messages. The conditions of all agents must
+/// fit into the queue of a scheduler that subscribes.
 const DESCRIBED_AGENTS_MAX: usize = 1000;
 
 impl Master {
@@ -26,7 +27,8 @@ impl Master {
     ) {
         let Some(agent) = self.agents.get_mut(id) else { return };
         if !agent.problem_reports.try_take(now.mono_ns, REPORT_RATE, 1) {
-            // Ignoring the report would leave a stale condition. The next registration carries the current problems.
+            // Ignoring the report would leave a stale condition. The next registration carries the
+            // current problems.
             let message =
                 "the agent reports problems more than once per second; it must register again";
             return self.refuse_link(link, message, false);

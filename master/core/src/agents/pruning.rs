@@ -12,8 +12,8 @@ use crate::effect::ViewChange;
 use crate::master::Master;
 use crate::timers::Timer;
 
-/// Maximum number of agents that one pass prunes from each list. This avoids blocking the event loop and writing a huge
-/// log entry. Another pass follows shortly if more remain.
+/// Maximum number of agents that one pass prunes from each list. This avoids blocking the event
+/// loop and writing a huge log entry. Another pass follows shortly if more remain.
 const PASS_MAX: usize = 1000;
 
 /// Delay before the next pass when more agents remain to be pruned.
@@ -25,7 +25,8 @@ impl Master {
         self.timers.set(due, Timer::RegistryGc);
     }
 
-    /// Prunes the agents that exceed the age or count limit, and idle frameworks that only agents have reported.
+    /// Prunes the agents that exceed the age or count limit, and idle frameworks that only agents
+    /// have reported.
     pub(crate) fn prune_registry(&mut self, now: Now) {
         self.agents.prune_budgets(now);
         let unreachable = self.entries_to_prune(now, self.agents.unreachable());

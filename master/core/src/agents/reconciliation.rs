@@ -26,8 +26,8 @@ pub(super) struct RegistrationContext {
     pub(super) rebooted: bool,
     /// True if the agent was marked unreachable, so that frameworks consider its tasks lost.
     pub(super) tasks_considered_lost: bool,
-    /// The agent's resources. If the agent reports a task or executor that the master does not know yet, the master
-    /// counts only the kinds of resources that are in this list.
+    /// The agent's resources. If the agent reports a task or executor that the master does not know
+    /// yet, the master counts only the kinds of resources that are in this list.
     pub(super) reportable: Resources,
 }
 
@@ -57,9 +57,9 @@ impl Master {
             let key = (FrameworkId::from(task.framework_id.as_str()), TaskId::from(&info.task_id));
             let recorded = self.frameworks.task(&key.0, &key.1);
             if recorded.is_some_and(|task| task.agent != *id) {
-                // The framework has reused the task id on another agent, so this task is a duplicate and must be
-                // killed, unless it has already ended. The master then treats the duplicate as an unknown task, and
-                // acknowledges its status updates itself.
+                // The framework has reused the task id on another agent, so this task is a
+                // duplicate and must be killed, unless it has already ended. The master then treats
+                // the duplicate as an unknown task, and acknowledges its status updates itself.
                 let latest = task.latest.as_ref().map(v1::TaskStatus::state).unwrap_or_default();
                 if !mezzo_types::is_terminal(latest) {
                     reconciliation.duplicates.push(key);
@@ -81,8 +81,8 @@ impl Master {
         reconciliation
     }
 
-    /// Updates the master's state with a task that the agent reports. If the registry lacks the task, returns a record
-    /// of the task and its agent, which the caller must add to the registry.
+    /// Updates the master's state with a task that the agent reports. If the registry lacks the
+    /// task, returns a record of the task and its agent, which the caller must add to the registry.
     fn adopt_task(
         &mut self,
         now: Now,
@@ -104,16 +104,17 @@ impl Master {
         let role = reported_role(&info.resources, framework.roles())
             .or_else(|| framework.roles().first().cloned())
             .unwrap_or_else(|| "*".to_owned());
-        // Take the executor from the TaskInfo, not from the status: a command task has no executor, although its
-        // statuses carry an executor id.
+        // Take the executor from the TaskInfo, not from the status: a command task has no executor,
+        // although its statuses carry an executor id.
         let executor = info.executor.as_ref().map(|e| ExecutorId::from(&e.executor_id));
         // If this leader has followed the task, its own history is more complete than the agent's.
         let is_known = framework.tasks().get(id).is_some_and(|task| task.described);
         let acknowledged = if is_known { &[][..] } else { &reported.acknowledged };
         if let Some(mut task) = self.frameworks.describe_task(framework_id, id, &info) {
             task.executor = executor;
-            // The master ignores a task's updates if its launch has a higher sequence number than the last launch that
-            // the agent received. The agent may have lost that number, but it has the task, so lower the task's number.
+            // The master ignores a task's updates if its launch has a higher sequence number than
+            // the last launch that the agent received. The agent may have lost that number, but it
+            // has the task, so lower the task's number.
             task.launch = task.launch.min(context.last_launch);
             task.unreachable_since_unix_ns = None;
             task.holds_resources = !mezzo_types::is_terminal(state);
@@ -143,8 +144,8 @@ impl Master {
         Some(placement)
     }
 
-    /// Reports a task's current state after its unreachable agent returned. The update is neither acknowledged nor
-    /// retried. Terminal tasks are skipped, because the agent sends their updates.
+    /// Reports a task's current state after its unreachable agent returned. The update is neither
+    /// acknowledged nor retried. Terminal tasks are skipped, because the agent sends their updates.
     fn send_reregistered_status(
         &mut self,
         now: Now,
@@ -168,7 +169,8 @@ impl Master {
         self.send_status(framework, status, Position(0));
     }
 
-    /// Ends the tasks that the agent did not report, and removes them from the registry in one log entry.
+    /// Ends the tasks that the agent did not report, and removes them from the registry in one log
+    /// entry.
     fn end_missing_tasks(
         &mut self,
         now: Now,
@@ -191,10 +193,10 @@ impl Master {
         self.manage_all_unattended(now, missing);
     }
 
-    /// Ends a task that is in the registry but unknown to the agent: the launch never arrived, or the agent lost the
-    /// task, for example in a reboot. A terminal state that was already reported is kept. A task whose terminal update
-    /// was acknowledged cannot get here, because it is removed from the registry before the agent drops it.
-    /// Returns the task's final status.
+    /// Ends a task that is in the registry but unknown to the agent: the launch never arrived, or
+    /// the agent lost the task, for example in a reboot. A terminal state that was already reported
+    /// is kept. A task whose terminal update was acknowledged cannot get here, because it is
+    /// removed from the registry before the agent drops it. Returns the task's final status.
     fn end_missing_task(
         &mut self,
         now: Now,
@@ -206,9 +208,10 @@ impl Master {
         let partition_aware = framework.partition_aware();
         let mut task = framework.task_mut(id)?;
         task.holds_resources = false;
-        // A launch whose sequence number is above the last one that the agent received (`context.last_launch`)
-        // never arrived, which means TASK_DROPPED. But check for a reboot first: the agent does not sync that number
-        // to disk, so after a reboot it may be too low, and the task may have run.
+        // A launch whose sequence number is above the last one that the agent received
+        // (`context.last_launch`) never arrived, which means TASK_DROPPED. But check for a reboot
+        // first: the agent does not sync that number to disk, so after a reboot it may be too low,
+        // and the task may have run.
         let (precise_state, reason, message) = if context.rebooted {
             (TaskState::TaskGone, Reason::AgentRestarted, "the agent's host was restarted")
         } else if task.launch > context.last_launch {

@@ -23,12 +23,12 @@ use crate::timers::Timer;
 use crate::{size, validation};
 
 impl Master {
-    /// Handles `Register`: admits the agent, reconciles its tasks, and replies `Registered` once the registry changes
-    /// are committed.
+    /// Handles `Register`: admits the agent, reconciles its tasks, and replies `Registered` once
+    /// the registry changes are committed.
     ///
     /// # Errors
-    /// The agent may not join now; the caller must tell it and close its link. Gone agents and machines in maintenance
-    /// are answered here instead, because they may have to shut down.
+    /// The agent may not join now; the caller must tell it and close its link. Gone agents and
+    /// machines in maintenance are answered here instead, because they may have to shut down.
     pub(crate) fn register(
         &mut self,
         now: Now,
@@ -42,7 +42,8 @@ impl Master {
                 "the agent's Register message has no agent_info, which is required"
             ));
         };
-        // Check the agent's cluster before its raft term, because the terms of different clusters are not comparable.
+        // Check the agent's cluster before its raft term, because the terms of different clusters
+        // are not comparable.
         let claimed_id = info.id.as_ref().map(AgentId::from);
         self.check_agent_id(now, claimed_id.as_ref())?;
         if register.highest_term > self.term && !is_on(Bug::MasterAdmitsLaterTerms) {
@@ -107,8 +108,8 @@ impl Master {
         let old_link = previous.and_then(|agent| agent.link());
         let was_unreachable = previous.is_some_and(|agent| agent.is_unreachable());
         let rebooted = previous.is_some_and(|agent| agent.boot_id != register.boot_id);
-        // Frameworks consider the agent's tasks lost if it was marked unreachable. That includes an agent that was
-        // unreachable for so long that the registry forgot it.
+        // Frameworks consider the agent's tasks lost if it was marked unreachable. That includes an
+        // agent that was unreachable for so long that the registry forgot it.
         let tasks_considered_lost = was_unreachable || is_reregistration && previous.is_none();
         let old_info = previous.map(|agent| agent.info.clone());
         let old_total = previous.map(|agent| agent.confirmed_total.clone());
@@ -167,8 +168,8 @@ impl Master {
             term: self.term,
             ping_timeout_ms: u64::try_from(self.ping_deadline().as_millis()).unwrap_or(u64::MAX),
             takes_digests: true,
-            // The key that signs access tokens for this agent. It must be random, and this state machine cannot
-            // generate random numbers, so the master's I/O layer fills it in.
+            // The key that signs access tokens for this agent. It must be random, and this state
+            // machine cannot generate random numbers, so the master's I/O layer fills it in.
             token_key: Bytes::new(),
             // The I/O layer sends the heartbeats, and announces them here.
             heartbeat_interval_ms: 0,
@@ -205,8 +206,8 @@ impl Master {
         self.config.agent_ping_timeout * (self.config.max_agent_ping_timeouts + 1)
     }
 
-    /// Replaces the agent's record with `agent` and starts to ping it. The tasks, executors, operations and drain state
-    /// of the old record are kept.
+    /// Replaces the agent's record with `agent` and starts to ping it. The tasks, executors,
+    /// operations and drain state of the old record are kept.
     fn connect_agent(&mut self, now: Now, link: LinkId, mut agent: Agent, register: &Register) {
         self.cancel_removal(&agent.id);
         self.forget_ending(&agent.id);
@@ -217,9 +218,10 @@ impl Master {
                 }
                 agent.inherit_from(previous);
             }
-            // The master has no record of the agent, but may have had one earlier in this raft term and sent it
-            // launches. Launches have sequence numbers, and the agent ignores numbers that it has already seen. So
-            // continue the numbering after the last launch that the agent reports.
+            // The master has no record of the agent, but may have had one earlier in this raft term
+            // and sent it launches. Launches have sequence numbers, and the agent ignores numbers
+            // that it has already seen. So continue the numbering after the last launch that the
+            // agent reports.
             None => {
                 let last = last_launch(register);
                 agent.last_launch =
@@ -245,9 +247,9 @@ impl Master {
         self.agents.insert_connected(now, link, agent);
     }
 
-    /// Frees `bytes` of the principal's memory budget for a registering agent, by removing the records of idle,
-    /// disconnected agents. Returns the rejection message if that is not enough, or if the principal registers new
-    /// agents too fast.
+    /// Frees `bytes` of the principal's memory budget for a registering agent, by removing the
+    /// records of idle, disconnected agents. Returns the rejection message if that is not enough,
+    /// or if the principal registers new agents too fast.
     fn make_room_for_agent(
         &mut self,
         now: Now,
@@ -268,9 +270,10 @@ impl Master {
         Ok(())
     }
 
-    /// Adds the frameworks that have tasks or executors on the agent but are unknown to the master, for example because
-    /// the registry was lost. They start disconnected. A framework with an invalid id or role is not added, because it
-    /// could never subscribe, yet would be stored in the registry and loaded by every later leader.
+    /// Adds the frameworks that have tasks or executors on the agent but are unknown to the master,
+    /// for example because the registry was lost. They start disconnected. A framework with an
+    /// invalid id or role is not added, because it could never subscribe, yet would be stored in
+    /// the registry and loaded by every later leader.
     fn adopt_frameworks(&mut self, now: Now, register: &Register) -> Position {
         let min_failover_timeout = self.config.agent_reregister_timeout;
         let mut position = Position(0);

@@ -9,8 +9,8 @@
 //!                    └──────────────────┴───────────┘ returns
 //! ```
 //!
-//! An operator can mark an agent gone in each of these states, which removes the agent and bans its id. Only [`Agents`]
-//! can change the state of an agent, so that the indexes stay consistent.
+//! An operator can mark an agent gone in each of these states, which removes the agent and bans its
+//! id. Only [`Agents`] can change the state of an agent, so that the indexes stay consistent.
 
 mod accessors;
 mod agent;
@@ -36,21 +36,25 @@ use crate::invariants::Violation;
 /// All known agents and their indexes.
 #[derive(Default)]
 pub(crate) struct Agents {
-    /// Agents by id. They are boxed to save memory, because the hash table can have twice as many slots as entries.
+    /// Agents by id. They are boxed to save memory, because the hash table can have twice as many
+    /// slots as entries.
     by_id: IdMap<AgentId, Box<Agent>>,
     by_link: IdMap<LinkId, AgentId>,
     /// The agent that registered last at each address.
     by_address: BTreeMap<SocketAddr, AgentId>,
-    /// The connections of deactivated agents: those whose resources an operator has excluded from offers.
+    /// The connections of deactivated agents: those whose resources an operator has excluded from
+    /// offers.
     deactivated_links: BTreeSet<LinkId>,
     /// Agents that are known from the registry and have not reregistered since the master failover.
     recovered: BTreeSet<AgentId>,
-    /// Number of agents that the registry listed and that had to reregister when this master became the leader.
+    /// Number of agents that the registry listed and that had to reregister when this master became
+    /// the leader.
     initially_recovered: usize,
     removals: Removals,
     /// Unreachable agents with the time at which each was marked, oldest first.
     unreachable: BTreeSet<(i64, AgentId)>,
-    /// Agents marked gone, with the time of marking. Their ids are banned until they are pruned from the registry.
+    /// Agents marked gone, with the time of marking. Their ids are banned until they are pruned
+    /// from the registry.
     gone: BTreeMap<AgentId, i64>,
     gone_by_age: BTreeSet<(i64, AgentId)>,
     /// Draining agents on which a task or operation ended, so that the drain may be complete.
@@ -90,15 +94,17 @@ impl Agents {
         self.by_link.get(&link)
     }
 
-    /// Records that the agent registered at its address. Returns the agent that had the address before.
+    /// Records that the agent registered at its address. Returns the agent that had the address
+    /// before.
     pub(crate) fn claim_address(&mut self, id: &AgentId) -> Option<AgentId> {
         let address = self.get(id)?.address()?;
         self.by_address.insert(address, id.clone())
     }
 
-    /// Returns the agent that ran on the host of the new agent `id` before a reboot. That agent has the id `former_id`
-    /// or, if the work directory was lost, was `displaced` from its address. It must have the same principal, so that
-    /// an agent cannot end the tasks on another principal's hosts.
+    /// Returns the agent that ran on the host of the new agent `id` before a reboot. That agent has
+    /// the id `former_id` or, if the work directory was lost, was `displaced` from its address. It
+    /// must have the same principal, so that an agent cannot end the tasks on another principal's
+    /// hosts.
     pub(crate) fn predecessor(
         &self,
         id: &AgentId,
@@ -122,13 +128,14 @@ impl Agents {
         AgentCounts { connected, active, disconnected, unreachable }
     }
 
-    /// Records that a registering agent may have secrets of its own. [`remove`](Self::remove) forgets that.
+    /// Records that a registering agent may have secrets of its own. [`remove`](Self::remove)
+    /// forgets that.
     pub(crate) fn add_secret_resolver(&mut self, id: AgentId) {
         self.secret_resolvers.insert(id);
     }
 
-    /// Returns whether an agent may have secrets of its own. A new leader assumes so only until half of the agents
-    /// have returned, because a dead machine never returns.
+    /// Returns whether an agent may have secrets of its own. A new leader assumes so only until
+    /// half of the agents have returned, because a dead machine never returns.
     pub(crate) fn may_resolve_secrets(&self) -> bool {
         !self.secret_resolvers.is_empty() || self.recovered.len() > self.by_link.len()
     }
@@ -188,8 +195,8 @@ impl Agents {
         Some(*agent)
     }
 
-    /// Marks an agent as disconnected and returns its former connection. From now on the master may drop the agent's
-    /// record to make room for other agents of the same principal.
+    /// Marks an agent as disconnected and returns its former connection. From now on the master may
+    /// drop the agent's record to make room for other agents of the same principal.
     pub(crate) fn disconnect(&mut self, now: Now, id: &AgentId) -> Option<LinkId> {
         let agent = self.by_id.get_mut(id)?;
         let link = agent.link.take()?;
@@ -202,7 +209,8 @@ impl Agents {
         Some(link)
     }
 
-    /// Marks a disconnected agent unreachable, and drops its `AgentInfo` except for hostname, port and id.
+    /// Marks a disconnected agent unreachable, and drops its `AgentInfo` except for hostname, port
+    /// and id.
     pub(crate) fn mark_unreachable(&mut self, now: Now, id: &AgentId) -> Option<&mut Agent> {
         let agent = self.by_id.get_mut(id)?;
         self.recovered.remove(id);
@@ -238,7 +246,8 @@ impl Agents {
         self.initially_recovered = self.recovered.len();
     }
 
-    /// Returns the agents that are known from the registry and have not reregistered since the master failover.
+    /// Returns the agents that are known from the registry and have not reregistered since the
+    /// master failover.
     pub(crate) fn recovered(&self) -> &BTreeSet<AgentId> {
         &self.recovered
     }
@@ -302,8 +311,8 @@ impl Agents {
         self.maybe_drained.pop_first()
     }
 
-    /// Returns the update that writes the agent's current state to the API view (the copy of the state that serves
-    /// reads).
+    /// Returns the update that writes the agent's current state to the API view (the copy of the
+    /// state that serves reads).
     pub(crate) fn to_view(
         &self,
         id: &AgentId,

@@ -1,5 +1,5 @@
-//! Marks agents unreachable when they are silent or disconnected for too long. They wait in a rate-limited queue, and
-//! can still return while queued.
+//! Marks agents unreachable when they are silent or disconnected for too long. They wait in a
+//! rate-limited queue, and can still return while queued.
 
 use std::sync::Arc;
 
@@ -31,8 +31,9 @@ impl Master {
         }
     }
 
-    /// Handles agents from the registry that did not reregister in time after a failover. If too many are missing, the
-    /// master stops instead of marking them unreachable, because the network or this master is the more likely cause.
+    /// Handles agents from the registry that did not reregister in time after a failover. If too
+    /// many are missing, the master stops instead of marking them unreachable, because the network
+    /// or this master is the more likely cause.
     pub(crate) fn recovery_timeout(&mut self, now: Now) {
         let missing: Vec<AgentId> = self.agents.recovered().iter().cloned().collect();
         if missing.is_empty() {
@@ -70,7 +71,8 @@ impl Master {
         self.run_removals(now);
     }
 
-    /// Cancels marking the agent unreachable, because it answered again or is being removed for another reason.
+    /// Cancels marking the agent unreachable, because it answered again or is being removed for
+    /// another reason.
     pub(crate) fn cancel_removal(&mut self, id: &AgentId) {
         if self.agents.cancel_removal(id) {
             self.statistics.unreachable_canceled += 1;
@@ -99,7 +101,8 @@ impl Master {
         }
     }
 
-    /// Marks the agent unreachable until it returns. Its tasks may still be running and stay in the registry.
+    /// Marks the agent unreachable until it returns. Its tasks may still be running and stay in the
+    /// registry.
     fn mark_unreachable(&mut self, now: Now, id: &AgentId) {
         let link = self.agents.get(id).and_then(|agent| agent.link());
         self.unlink(now, id);
@@ -139,10 +142,11 @@ impl Master {
         let Some(framework) = self.frameworks.get_mut(framework_id) else { return };
         let partition_aware = framework.partition_aware();
         let Some(mut task) = framework.task_mut(id) else { return };
-        // Do not release the task's resources here: the caller removes the whole agent from the allocator.
+        // Do not release the task's resources here: the caller removes the whole agent from the
+        // allocator.
         task.holds_resources = false;
-        // Do not report a terminal task as unreachable. The agent keeps the task's terminal status update and resends
-        // it when it reconnects.
+        // Do not report a terminal task as unreachable. The agent keeps the task's terminal status
+        // update and resends it when it reconnects.
         if mezzo_types::is_terminal(task.state) {
             return;
         }

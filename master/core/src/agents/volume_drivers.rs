@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use mezzo_proto::internal::v1::VolumeDriver;
 use mezzo_types::{VOLUME_DRIVERS_MAX, validate_role, validate_volume_name};
 
-/// Maximum number of roles that the master keeps for a driver. A driver with more roles is offered to all roles, which
-/// is safe, because the agent checks each launch.
+/// Maximum number of roles that the master keeps for a driver. A driver with more roles is offered
+/// to all roles, which is safe, because the agent checks each launch.
 const ROLES_MAX: usize = 256;
 
 /// Each driver with the roles that may use it, or with `None` for all roles.

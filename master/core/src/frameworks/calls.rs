@@ -18,8 +18,9 @@ use crate::size;
 use crate::validation;
 
 impl Master {
-    /// Verifies the caller, then processes the call and replies. Like Mesos, it first checks that the framework is
-    /// known, then that it is subscribed, and then that the call carries the id of its current event stream.
+    /// Verifies the caller, then processes the call and replies. Like Mesos, it first checks that
+    /// the framework is known, then that it is subscribed, and then that the call carries the id of
+    /// its current event stream.
     pub(crate) fn scheduler_call(
         &mut self,
         now: Now,
@@ -178,9 +179,9 @@ impl Master {
         Ok(accepted)
     }
 
-    /// Returns whether the framework is subscribed to all `roles`. As in Mesos, a REVIVE or SUPPRESS for another role
-    /// is ignored rather than rejected: it may have raced with an UPDATE_FRAMEWORK, and Mesos' client library gives up
-    /// after an error.
+    /// Returns whether the framework is subscribed to all `roles`. As in Mesos, a REVIVE or
+    /// SUPPRESS for another role is ignored rather than rejected: it may have raced with an
+    /// UPDATE_FRAMEWORK, and Mesos' client library gives up after an error.
     pub(super) fn is_subscribed_to(&self, id: &FrameworkId, roles: &[String]) -> bool {
         let framework = self.frameworks.get(id);
         framework.is_some_and(|f| roles.iter().all(|role| f.roles().contains(role)))
@@ -215,9 +216,9 @@ impl Master {
         Ok(self.replace_info(now, id, info, &update.suppressed_roles, constraints))
     }
 
-    /// Handles KILL. If the task is unknown or its agent is unreachable, the framework gets the same status update as
-    /// for a RECONCILE of that task. A task on an unreachable agent is killed when the agent returns. As in Mesos, the
-    /// call is ignored if it names the wrong agent.
+    /// Handles KILL. If the task is unknown or its agent is unreachable, the framework gets the
+    /// same status update as for a RECONCILE of that task. A task on an unreachable agent is killed
+    /// when the agent returns. As in Mesos, the call is ignored if it names the wrong agent.
     fn kill(&mut self, now: Now, id: &FrameworkId, kill: call::Kill) {
         let task = TaskId::from(&kill.task_id);
         let requested_agent = kill.agent_id.as_ref().map(|agent| agent.value.as_str());
@@ -236,8 +237,9 @@ impl Master {
         }
     }
 
-    /// Sends the kill to the task's agent, now or when the agent reconnects. Returns whether the task is known. No kill
-    /// is sent for a terminal task, because its terminal update is already being delivered.
+    /// Sends the kill to the task's agent, now or when the agent reconnects. Returns whether the
+    /// task is known. No kill is sent for a terminal task, because its terminal update is already
+    /// being delivered.
     pub(crate) fn request_kill(
         &mut self,
         framework: &FrameworkId,
@@ -251,8 +253,8 @@ impl Master {
         }
         task.kill = Some(policy);
         let Some(agent) = self.agents.get(&task.agent) else { return true };
-        // Send the kill without waiting for a log commit. If the task's launch is still waiting for its commit, the
-        // kill is queued behind it, because messages to one agent stay in order.
+        // Send the kill without waiting for a log commit. If the task's launch is still waiting for
+        // its commit, the kill is queued behind it, because messages to one agent stay in order.
         if let Some(link) = agent.link() {
             let message = KillTask {
                 framework_id: framework.to_string(),

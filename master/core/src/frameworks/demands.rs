@@ -1,4 +1,5 @@
-//! The DEMAND call. The allocator keeps the demands, and the master charges them to the principal's budgets.
+//! The DEMAND call. The allocator keeps the demands, and the master charges them to the principal's
+//! budgets.
 
 use mezzo_proto::v1::scheduler::call;
 use mezzo_types::{FrameworkId, Now};
@@ -9,7 +10,8 @@ use crate::refusal::Refusal;
 use crate::validation;
 
 impl Master {
-    /// Replaces the framework's demands in one role. A refused call leaves the earlier demands in place.
+    /// Replaces the framework's demands in one role. A refused call leaves the earlier demands in
+    /// place.
     pub(super) fn state_demands(
         &mut self,
         now: Now,

@@ -1,5 +1,5 @@
-//! Disconnected frameworks. Each is removed when its failover timeout expires, or earlier if its principal has too many
-//! disconnected frameworks.
+//! Disconnected frameworks. Each is removed when its failover timeout expires, or earlier if its
+//! principal has too many disconnected frameworks.
 
 use std::time::Duration;
 
@@ -11,7 +11,8 @@ use crate::master::Master;
 use crate::timers::Timer;
 
 impl Master {
-    /// Handles a closed stream. The framework stays disconnected until it resubscribes or its failover timeout expires.
+    /// Handles a closed stream. The framework stays disconnected until it resubscribes or its
+    /// failover timeout expires.
     pub(crate) fn stream_closed(&mut self, now: Now, stream: StreamId) {
         let Some(id) = self.frameworks.of_stream(stream).cloned() else { return };
         self.disconnect(now, &id);
@@ -35,8 +36,8 @@ impl Master {
         self.view_framework(id);
     }
 
-    /// Starts the failover timeout, after which the disconnected framework is removed. The timeout is at least
-    /// `min_timeout`.
+    /// Starts the failover timeout, after which the disconnected framework is removed. The timeout
+    /// is at least `min_timeout`.
     pub(crate) fn start_failover(&mut self, now: Now, id: &FrameworkId, min_timeout: Duration) {
         let Some(framework) = self.frameworks.get_mut(id) else { return };
         let seconds = framework.info().failover_timeout.unwrap_or(0.0).max(0.0);
@@ -59,7 +60,8 @@ impl Master {
         }
     }
 
-    /// Removes idle, disconnected frameworks of the principal until it is within the limit on disconnected frameworks.
+    /// Removes idle, disconnected frameworks of the principal until it is within the limit on
+    /// disconnected frameworks.
     fn remove_surplus_disconnected(&mut self, now: Now, principal: &Option<Principal>) {
         while let Some(id) = self.disconnected_to_remove(now, principal) {
             self.remove_framework(now, &id);
@@ -78,16 +80,17 @@ impl Master {
         surplus.find(is_removable).map(|framework| framework.id.clone())
     }
 
-    /// Returns whether the framework has no running tasks, executors or operations. Unacknowledged terminal updates do
-    /// not count.
+    /// Returns whether the framework has no running tasks, executors or operations. Unacknowledged
+    /// terminal updates do not count.
     pub(super) fn is_framework_idle(&self, framework: &Framework) -> bool {
         framework.executors().is_empty()
             && framework.tasks().iter().all(|task| is_terminal(task.state))
             && self.operations.have_ended(framework.operations.iter())
     }
 
-    /// Returns whether the framework still has time to resubscribe after a recent master failover. Such a framework
-    /// must not be removed as idle: it may have executors that the agents have not reported to this master yet.
+    /// Returns whether the framework still has time to resubscribe after a recent master failover.
+    /// Such a framework must not be removed as idle: it may have executors that the agents have not
+    /// reported to this master yet.
     fn is_awaited(&self, now: Now, framework: &Framework) -> bool {
         let timeout_ns = u64::try_from(self.config.agent_reregister_timeout.as_nanos());
         let since = framework.disconnected_ns().unwrap_or_default();

@@ -6,8 +6,8 @@ use mezzo_types::Principal;
 
 use super::Framework;
 
-/// The owner of a framework. Use this type instead of `FrameworkInfo.principal`, which a scheduler or an agent can choose
-/// freely.
+/// The owner of a framework. Use this type instead of `FrameworkInfo.principal`, which a scheduler
+/// or an agent can choose freely.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FrameworkOwner {
     /// A scheduler has proved this principal to a master.
@@ -18,7 +18,8 @@ pub enum FrameworkOwner {
     Unknown,
 }
 
-/// A name in `FrameworkInfo.principal` that no master has verified. It does not convert to a [`Principal`].
+/// A name in `FrameworkInfo.principal` that no master has verified. It does not convert to a
+/// [`Principal`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClaimedPrincipal(Arc<str>);
 

@@ -86,8 +86,8 @@ impl Master {
         }
         self.allocator.remove_framework(id);
         self.inverse_offers.forget_answers_of(id);
-        // The API lists only the newest `completed_frameworks` completed frameworks. Drop the statistics of the
-        // framework that has just fallen off that list.
+        // The API lists only the newest `completed_frameworks` completed frameworks. Drop the
+        // statistics of the framework that has just fallen off that list.
         if let Some(old) =
             self.frameworks.recently_completed().nth(self.config.completed_frameworks)
         {
@@ -103,9 +103,9 @@ impl Master {
     }
 }
 
-/// Returns the part of `FrameworkInfo` that the replicated log keeps for a removed framework: the id, to prevent its
-/// reuse, the name, for display, and the user, for the ACLs. An overlong user is omitted, because a shortened name could
-/// belong to another user.
+/// Returns the part of `FrameworkInfo` that the replicated log keeps for a removed framework: the
+/// id, to prevent its reuse, the name, for display, and the user, for the ACLs. An overlong user is
+/// omitted, because a shortened name could belong to another user.
 fn completed_info(info: &v1::FrameworkInfo) -> v1::FrameworkInfo {
     const NAME_CHARACTERS_MAX: usize = 255;
     v1::FrameworkInfo {

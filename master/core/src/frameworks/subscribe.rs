@@ -27,22 +27,25 @@ use crate::refusal::{Refusal, invalid};
 use crate::timers::Timer;
 use crate::validation::{self, ConstraintsOfRoles};
 
-/// Number of bytes that the subscriptions of one principal may write while the master's disk is full.
+/// Number of bytes that the subscriptions of one principal may write while the master's disk is
+/// full.
 ///
-/// A full disk must not keep a framework from resubscribing, even with a changed `FrameworkInfo`. Otherwise its
-/// failover timeout would expire and its tasks would be killed. But the store keeps only a little space in reserve.
+/// A full disk must not keep a framework from resubscribing, even with a changed `FrameworkInfo`.
+/// Otherwise its failover timeout would expire and its tasks would be killed. But the store keeps
+/// only a little space in reserve.
 pub(crate) const FULL_DISK_BYTES_MAX: usize = 256 << 10;
 
-/// Estimated bytes that a subscription writes besides the `FrameworkInfo`: the rest of its log entry and of the
-/// framework's registry record.
+/// Estimated bytes that a subscription writes besides the `FrameworkInfo`: the rest of its log
+/// entry and of the framework's registry record.
 const RECORD_OVERHEAD_BYTES: usize = 256;
 
-/// The error for a scheduler that another scheduler has replaced. Mesos' clients recognize this text.
+/// The error for a scheduler that another scheduler has replaced. Mesos' clients recognize this
+/// text.
 const FAILED_OVER: &str = "Framework failed over";
 
 impl Master {
-    /// Handles SUBSCRIBE for a new or known framework. Errors are sent as ERROR events, because the stream is already
-    /// open.
+    /// Handles SUBSCRIBE for a new or known framework. Errors are sent as ERROR events, because the
+    /// stream is already open.
     pub(crate) fn subscribe(
         &mut self,
         now: Now,
@@ -69,7 +72,8 @@ impl Master {
         };
         let info = &subscribe.framework_info;
         if !self.has_space_for(info, principal.as_deref()) {
-            // Send no ERROR event, because frameworks treat that event as fatal. They retry after a closed stream.
+            // Send no ERROR event, because frameworks treat that event as fatal. They retry after a
+            // closed stream.
             return self.output.close_stream(stream);
         }
         let watches_conditions = subscribe.watch_agent_conditions();
@@ -85,8 +89,8 @@ impl Master {
                     self.claim(now, &id, principal);
                     self.resubscribe(now, &id, *subscribe, constraints);
                 } else {
-                    // The id is unknown, for example because the registry was lost or restored from a backup. Mesos
-                    // also admits such a framework.
+                    // The id is unknown, for example because the registry was lost or restored from
+                    // a backup. Mesos also admits such a framework.
                     self.admit(now, id.clone(), *subscribe, principal, constraints, now.unix_ns);
                 }
                 self.connect(now, &id, stream, generation, Position(0));
@@ -97,7 +101,8 @@ impl Master {
         }
     }
 
-    /// Returns the generation of the scheduler that subscribes, or `None` if a later scheduler has replaced it.
+    /// Returns the generation of the scheduler that subscribes, or `None` if a later scheduler has
+    /// replaced it.
     fn generation_of(&self, subscribe: &call::Subscribe) -> Option<Generation> {
         let id = subscribe.framework_info.id.as_ref();
         let existing = id.and_then(|id| self.frameworks.get(id.value.as_str()));
@@ -109,7 +114,8 @@ impl Master {
         }
     }
 
-    /// Returns whether a subscription with this `FrameworkInfo` may proceed, given the free space of the master's disk.
+    /// Returns whether a subscription with this `FrameworkInfo` may proceed, given the free space
+    /// of the master's disk.
     fn has_space_for(&mut self, info: &v1::FrameworkInfo, principal: Option<&str>) -> bool {
         let existing = info.id.as_ref().and_then(|id| self.frameworks.get(id.value.as_str()));
         let bytes = RECORD_OVERHEAD_BYTES + info.encoded_len();
@@ -118,8 +124,9 @@ impl Master {
             || self.full_disk_writes.try_take(&principal.map(Principal::new), bytes)
     }
 
-    /// Keeps the previous `user` and `checkpoint` of a resubscribing framework, as Mesos does. Rejecting the
-    /// subscription would cost the framework its tasks. UPDATE_FRAMEWORK rejects such changes.
+    /// Keeps the previous `user` and `checkpoint` of a resubscribing framework, as Mesos does.
+    /// Rejecting the subscription would cost the framework its tasks. UPDATE_FRAMEWORK rejects such
+    /// changes.
     fn keep_immutable_fields(&self, info: &mut v1::FrameworkInfo) {
         let existing = info.id.as_ref().and_then(|id| self.frameworks.get(id.value.as_str()));
         if let Some(existing) = existing {
@@ -145,8 +152,8 @@ impl Master {
         let constraints = subscribe.offer_constraints.as_ref();
         let constraints = validation::offer_constraints("subscribe", constraints, &roles_of(info))?;
         may_subscribe(&self.acls, info.principal.as_deref(), &roles_of(info))?;
-        // The ACLs may hide the owner from the caller, so these errors do not name the owner. Check ownership before
-        // the budget, because a known framework counts against its owner's budget.
+        // The ACLs may hide the owner from the caller, so these errors do not name the owner. Check
+        // ownership before the budget, because a known framework counts against its owner's budget.
         if let Some(old) = existing {
             if let (Some(owner), Some(caller)) = (old.principal(), principal)
                 && **owner != *caller
@@ -179,7 +186,8 @@ impl Master {
         Ok(constraints)
     }
 
-    /// Adds an unknown framework in the disconnected state. `since_unix_ns` is the registration time to store.
+    /// Adds an unknown framework in the disconnected state. `since_unix_ns` is the registration
+    /// time to store.
     fn admit(
         &mut self,
         now: Now,
@@ -205,8 +213,8 @@ impl Master {
         self.frameworks.insert(framework);
     }
 
-    /// Adds, as disconnected, a framework that is known only from an agent's report. Its failover timeout is at
-    /// least `min_timeout`.
+    /// Adds, as disconnected, a framework that is known only from an agent's report. Its failover
+    /// timeout is at least `min_timeout`.
     pub(crate) fn admit_disconnected(
         &mut self,
         now: Now,
@@ -229,9 +237,9 @@ impl Master {
         self.frameworks.get(id).map_or(Position(0), |framework| framework.admitted_position)
     }
 
-    /// Records the first subscription of an unclaimed framework, which is known only from an agent's report. Also makes
-    /// `principal` the owner if the framework has no owner. That is the case if the framework is unclaimed, or if it
-    /// subscribed before authentication was enabled.
+    /// Records the first subscription of an unclaimed framework, which is known only from an
+    /// agent's report. Also makes `principal` the owner if the framework has no owner. That is the
+    /// case if the framework is unclaimed, or if it subscribed before authentication was enabled.
     fn claim(&mut self, now: Now, id: &FrameworkId, principal: Option<String>) {
         let has_new_owner = principal
             .as_deref()
@@ -365,7 +373,8 @@ impl Master {
         let unacknowledged: Vec<v1::TaskStatus> = framework
             .tasks()
             .unacknowledged()
-            // Skip updates of which the master kept only a truncated copy. The agent resends those in full.
+            // Skip updates of which the master kept only a truncated copy. The agent resends those
+            // in full.
             .filter(|task| !task.only_agent_has_update)
             .filter_map(|task| task.unacknowledged().map(|update| (**update).clone()))
             .collect();
@@ -420,8 +429,8 @@ pub(crate) fn allocator_options(
     }
 }
 
-/// Returns the framework's minimum offer sizes by role. A role can have several alternative minimums, and an offer must
-/// meet at least one of them.
+/// Returns the framework's minimum offer sizes by role. A role can have several alternative
+/// minimums, and an offer must meet at least one of them.
 fn min_allocatable(info: &v1::FrameworkInfo) -> BTreeMap<String, Vec<Quantities>> {
     let quantities = |scalars: &BTreeMap<String, v1::value::Scalar>| {
         let amounts = scalars.iter().map(|(name, quantity)| {

@@ -1,8 +1,9 @@
 //! The frameworks that the cluster knows, with all indexes over them.
 //!
-//! A framework is either connected by a stream, or disconnected until it resubscribes or its failover timeout expires.
-//! The id of a removed framework is banned. Only [`Frameworks`] connects, disconnects and removes frameworks and adds
-//! their tasks and executors, so that indexes and budgets stay consistent.
+//! A framework is either connected by a stream, or disconnected until it resubscribes or its
+//! failover timeout expires. The id of a removed framework is banned. Only [`Frameworks`] connects,
+//! disconnects and removes frameworks and adds their tasks and executors, so that indexes and
+//! budgets stay consistent.
 
 mod bans;
 mod budget;
@@ -108,7 +109,8 @@ impl Frameworks {
         Some(stream)
     }
 
-    /// Adds a framework to its principal's list of disconnected frameworks, where it stays until it resubscribes.
+    /// Adds a framework to its principal's list of disconnected frameworks, where it stays until it
+    /// resubscribes.
     pub(crate) fn track_disconnected(&mut self, now: Now, id: &FrameworkId) {
         if let Some(framework) = self.by_id.get_mut(id) {
             self.disconnected.add(now.mono_ns, framework);
@@ -164,8 +166,8 @@ impl Frameworks {
         Some(task)
     }
 
-    /// Fills in a task's details from its agent's report. After a failover, the master knows only the task's id, agent
-    /// and resources until then.
+    /// Fills in a task's details from its agent's report. After a failover, the master knows only
+    /// the task's id, agent and resources until then.
     pub(crate) fn describe_task(
         &mut self,
         framework: &FrameworkId,
@@ -183,7 +185,8 @@ impl Frameworks {
         Some(task)
     }
 
-    /// Adds an executor whose description takes `bytes` to its framework. Returns false if the framework is unknown.
+    /// Adds an executor whose description takes `bytes` to its framework. Returns false if the
+    /// framework is unknown.
     pub(crate) fn insert_executor(
         &mut self,
         (framework, id): &ExecutorKey,

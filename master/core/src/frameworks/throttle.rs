@@ -1,8 +1,9 @@
-//! Rate limits for framework calls: how fast the calls of a principal are processed, and how many may be queued.
+//! Rate limits for framework calls: how fast the calls of a principal are processed, and how many
+//! may be queued.
 //!
-//! The rules are those of Mesos 1.11 (`docs/framework-rate-limiting.md`, `Master::consume`), applied to calls. Mesos
-//! throttles only messages from the old drivers, not HTTP frameworks. Mezzo replies to a queued call only after it has
-//! processed the call.
+//! The rules are those of Mesos 1.11 (`docs/framework-rate-limiting.md`, `Master::consume`),
+//! applied to calls. Mesos throttles only messages from the old drivers, not HTTP frameworks. Mezzo
+//! replies to a queued call only after it has processed the call.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -19,11 +20,12 @@ use crate::master::Master;
 use crate::refusal::Refusal;
 use crate::timers::Timer;
 
-/// Default and maximum number of calls queued for one rate limit. Each queued call keeps its message in memory.
+/// Default and maximum number of calls queued for one rate limit. Each queued call keeps its
+/// message in memory.
 pub const WAITING_MAX: usize = 100_000;
 
-/// Maximum memory of the calls queued for one rate limit, in bytes. All API requests share one memory pool, and without
-/// this limit the queued calls could exhaust it.
+/// Maximum memory of the calls queued for one rate limit, in bytes. All API requests share one
+/// memory pool, and without this limit the queued calls could exhaust it.
 const WAITING_BYTES_MAX: usize = 64 << 20;
 
 /// A rate limit for calls, with the capacity of its queue.
@@ -31,15 +33,16 @@ const WAITING_BYTES_MAX: usize = 64 << 20;
 pub struct CallRate {
     /// Calls per second, evenly spread; positive and finite.
     pub per_second: f64,
-    /// Maximum number of queued calls; further calls are dropped with an ERROR event. `None` means [`WAITING_MAX`].
+    /// Maximum number of queued calls; further calls are dropped with an ERROR event. `None` means
+    /// [`WAITING_MAX`].
     pub capacity: Option<u64>,
 }
 
 /// The value of `--rate-limits`.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct CallRates {
-    /// Limits by authenticated principal, or else by `FrameworkInfo.principal`. All frameworks of a principal share its
-    /// limit. `None` means unlimited.
+    /// Limits by authenticated principal, or else by `FrameworkInfo.principal`. All frameworks of a
+    /// principal share its limit. `None` means unlimited.
     pub by_principal: BTreeMap<String, Option<CallRate>>,
     /// Limit shared by all frameworks whose principal is unset or not listed.
     pub others: Option<CallRate>,
@@ -75,7 +78,8 @@ struct ThrottledCall {
 
 impl Limit {
     fn interval_ns(&self) -> u64 {
-        // With a very low rate, the interval may not fit into a `u64`. That is harmless, because the cast saturates.
+        // With a very low rate, the interval may not fit into a `u64`. That is harmless, because
+        // the cast saturates.
         ((1e9 / self.rate.per_second) as u64).max(1)
     }
 
@@ -104,8 +108,8 @@ impl Throttle {
         throttle
     }
 
-    /// Returns the index in `limits` of the rate limit for this principal's frameworks, or `None` if they are
-    /// unlimited.
+    /// Returns the index in `limits` of the rate limit for this principal's frameworks, or `None`
+    /// if they are unlimited.
     fn limit_index(&self, principal: Option<&str>) -> Option<usize> {
         match principal.and_then(|principal| self.by_principal.get(principal)) {
             Some(limit) => *limit,
@@ -124,8 +128,8 @@ impl Master {
         call: Box<Call>,
         task_infos: Vec<Bytes>,
     ) {
-        // Verify the caller before applying the rate limit. Otherwise any client could use up a framework's rate limit
-        // by sending calls with that framework's id.
+        // Verify the caller before applying the rate limit. Otherwise any client could use up a
+        // framework's rate limit by sending calls with that framework's id.
         let id = match self.verify_caller(stream, &call) {
             Ok(id) => id,
             Err(refusal) => return self.output.reply(request, Err(refusal)),
@@ -172,8 +176,8 @@ impl Master {
         limit.waiting.push_back(throttled);
     }
 
-    /// Processes the queued calls that are due. If the timer fired late, several calls are processed at once, so that
-    /// the average rate stays at the limit.
+    /// Processes the queued calls that are due. If the timer fired late, several calls are
+    /// processed at once, so that the average rate stays at the limit.
     pub(crate) fn throttle_timeout(&mut self, now: Now, index: usize) {
         while let Some(limit) = self.throttle.limits.get_mut(index) {
             if limit.next_allowed_ns > now.mono_ns {
@@ -192,8 +196,8 @@ impl Master {
     fn process_call(&mut self, now: Now, throttled: ThrottledCall) {
         let ThrottledCall { request, stream, call, task_infos, .. } = throttled;
         let id = call.framework_id.as_ref().map(FrameworkId::from);
-        // Update the principal's statistics before processing the call. A call such as TEARDOWN removes the framework,
-        // which can also remove these statistics.
+        // Update the principal's statistics before processing the call. A call such as TEARDOWN
+        // removes the framework, which can also remove these statistics.
         let principal = id.and_then(|id| self.principal_of(&id));
         let counts = principal.and_then(|principal| self.statistics.messages.get(&principal));
         if let Some(counts) = counts {
@@ -202,8 +206,8 @@ impl Master {
         self.scheduler_call(now, request, stream, *call, task_infos);
     }
 
-    /// Rejects a call and sends an ERROR event. As in Mesos, the stream stays open and queued calls are still
-    /// processed.
+    /// Rejects a call and sends an ERROR event. As in Mesos, the stream stays open and queued calls
+    /// are still processed.
     fn drop_call(&mut self, id: &FrameworkId, request: RequestId, message: String) {
         if let Some(stream) = self.frameworks.stream_of(id) {
             let event = Event {

@@ -1,7 +1,7 @@
 //! Unattended frameworks, which run without a scheduler, such as those of `mezzo run --detach`.
 //!
-//! The master acknowledges the updates of their tasks in the scheduler's place, and removes the framework when its last
-//! task has ended.
+//! The master acknowledges the updates of their tasks in the scheduler's place, and removes the
+//! framework when its last task has ended.
 
 use mezzo_proto::v1::scheduler::call;
 use mezzo_types::{FrameworkId, Now, UNATTENDED};
@@ -17,8 +17,8 @@ impl Framework {
 }
 
 impl Master {
-    /// For an unattended framework, acknowledges the pending status updates, and removes the framework once its last
-    /// task has ended. Does nothing for other frameworks.
+    /// For an unattended framework, acknowledges the pending status updates, and removes the
+    /// framework once its last task has ended. Does nothing for other frameworks.
     pub(crate) fn manage_unattended(&mut self, now: Now, id: &FrameworkId) {
         let Some(framework) = self.frameworks.get(id).filter(|framework| framework.is_unattended())
         else {

@@ -1,8 +1,8 @@
 //! Unclaimed frameworks: an agent reported them, and no scheduler has subscribed with their id yet.
 //!
-//! Agents report such frameworks after a restore from a backup. A compromised agent can also invent them, with any
-//! failover timeout. The master therefore keeps an unclaimed framework only while it has tasks, executors or pending
-//! operations.
+//! Agents report such frameworks after a restore from a backup. A compromised agent can also invent
+//! them, with any failover timeout. The master therefore keeps an unclaimed framework only while it
+//! has tasks, executors or pending operations.
 
 use mezzo_proto::storage::v1::RemoveFramework;
 use mezzo_proto::storage::v1::command::Command as CommandKind;
@@ -34,8 +34,8 @@ impl Master {
         }
     }
 
-    /// Removes an idle, unclaimed framework without banning its id. The framework may be genuine, so its scheduler may
-    /// still subscribe, and another agent may still report its tasks.
+    /// Removes an idle, unclaimed framework without banning its id. The framework may be genuine,
+    /// so its scheduler may still subscribe, and another agent may still report its tasks.
     fn forget_framework(&mut self, now: Now, id: FrameworkId) {
         let Some(framework) = self.frameworks.remove(&id) else { return };
         self.frameworks.unban(&id);

@@ -1,4 +1,5 @@
-//! The ACCEPT call, which turns offers into tasks, reservations and volumes, and the COMMIT call, which needs no offers.
+//! The ACCEPT call, which turns offers into tasks, reservations and volumes, and the COMMIT call,
+//! which needs no offers.
 //!
 //! | module | contents |
 //! |---|---|
@@ -35,11 +36,12 @@ use crate::offers::{Offer, refuse_duration};
 use crate::refusal::Refusal;
 
 impl Master {
-    /// Handles ACCEPT: validates the offers, then each operation against the remaining resources. Records the tasks in
-    /// the registry and then sends them to the agent.
+    /// Handles ACCEPT: validates the offers, then each operation against the remaining resources.
+    /// Records the tasks in the registry and then sends them to the agent.
     ///
-    /// `task_infos` holds each task of the call as the framework encoded it, in order, for forwarding to the agent. If
-    /// it does not have exactly one entry per task, it is ignored and the master encodes the tasks itself.
+    /// `task_infos` holds each task of the call as the framework encoded it, in order, for
+    /// forwarding to the agent. If it does not have exactly one entry per task, it is ignored and
+    /// the master encodes the tasks itself.
     pub(crate) fn accept(
         &mut self,
         now: Now,
@@ -71,8 +73,8 @@ impl Master {
             return;
         }
         if let Err(refusal) = self.check_disk_space() {
-            // The master's disk is full, so all operations fail. Apply the decline filter, to avoid a busy loop of
-            // offers and failed launches.
+            // The master's disk is full, so all operations fail. Apply the decline filter, to avoid
+            // a busy loop of offers and failed launches.
             for offer in &offers {
                 let resources = &offer.resources;
                 self.allocator.recover(now, framework, &offer.agent, resources, Some(refuse));
@@ -102,8 +104,8 @@ impl Master {
             refuse_for: refuse,
         };
         self.allocator.offer_answered(now, framework, &answer);
-        // The decline filter does not apply to resources that the operations created, such as a new reservation,
-        // because they were never offered.
+        // The decline filter does not apply to resources that the operations created, such as a new
+        // reservation, because they were never offered.
         if !rest.created.is_empty() {
             self.allocator.recover(now, framework, &rest.agent, &rest.created, None);
         }
@@ -112,7 +114,8 @@ impl Master {
         }
     }
 
-    /// Handles COMMIT, and sends COMMIT_RESULT unless the call is refused. `task_infos` is as for [`Self::accept`].
+    /// Handles COMMIT, and sends COMMIT_RESULT unless the call is refused. `task_infos` is as for
+    /// [`Self::accept`].
     pub(crate) fn commit(
         &mut self,
         now: Now,

@@ -18,11 +18,13 @@ use crate::frameworks::{Framework, Frameworks, has_capability};
 use crate::output::Output;
 use crate::refusal::{Refusal, conflict};
 
-/// Maximum number of connected frameworks with the capability. Each change of an agent costs work for each of them.
+/// Maximum number of connected frameworks with the capability. Each change of an agent costs work
+/// for each of them.
 const SUBSCRIBERS_MAX: usize = 64;
 /// Minimum time between two rounds of events.
 const INTERVAL: Duration = Duration::from_millis(50);
-/// Maximum number of (agent, role) pairs in the events of one round, so that a round takes milliseconds.
+/// Maximum number of (agent, role) pairs in the events of one round, so that a round takes
+/// milliseconds.
 const ROUND_WORK_MAX: usize = 4096;
 
 /// The parts of the master that know the unused resources: those that are free or offered.
@@ -51,7 +53,8 @@ impl UnusedResources<'_> {
 #[derive(Default)]
 pub(crate) struct Availability {
     subscribers: BTreeMap<FrameworkId, Subscriber>,
-    /// The registration time and the unused resources of each active agent in the latest round. Empty without subscribers.
+    /// The registration time and the unused resources of each active agent in the latest round.
+    /// Empty without subscribers.
     published: BTreeMap<AgentId, (i64, Resources)>,
     is_tracking: bool,
     /// Monotonic time before which no round may start.
@@ -77,7 +80,8 @@ impl Subscriber {
         self.needs_reset || !self.queue.is_empty()
     }
 
-    /// Takes up to `agents_max` queued agents. Returns their event, and the log position that it must wait for.
+    /// Takes up to `agents_max` queued agents. Returns their event, and the log position that it
+    /// must wait for.
     fn next_event(
         &mut self,
         framework: &Framework,
@@ -128,7 +132,8 @@ impl Availability {
         ))
     }
 
-    /// Starts, restarts or ends a framework's view after the framework connected, changed or disconnected.
+    /// Starts, restarts or ends a framework's view after the framework connected, changed or
+    /// disconnected.
     pub(crate) fn framework_changed(&mut self, id: &FrameworkId, frameworks: &Frameworks) {
         let connected = frameworks.get(id).filter(|framework| framework.stream().is_some());
         if connected.is_some_and(|framework| framework.has_capability(Capability::OptimisticOffers))
@@ -149,8 +154,8 @@ impl Availability {
         }
     }
 
-    /// Counts a commit, and sends its agents again. A framework edits its view after a commit, and would not learn of an
-    /// agent that returns to its published state within one interval.
+    /// Counts a commit, and sends its agents again. A framework edits its view after a commit, and
+    /// would not learn of an agent that returns to its published state within one interval.
     pub(super) fn record_commit<'a>(
         &mut self,
         framework: &FrameworkId,

@@ -1,7 +1,8 @@
-//! Validation of the COMMIT call, which places tasks on several agents atomically and without offers.
+//! Validation of the COMMIT call, which places tasks on several agents atomically and without
+//! offers.
 //!
-//! Bad input refuses the call. A lack of resources is not bad input, because the framework's view is always slightly out
-//! of date: the allocator reports it as a conflict afterwards.
+//! Bad input refuses the call. A lack of resources is not bad input, because the framework's view
+//! is always slightly out of date: the allocator reports it as a conflict afterwards.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +26,8 @@ use crate::validation;
 
 /// Maximum number of tasks in one commit. The master handles nothing else while it places them.
 const TASKS_MAX: usize = 1000;
-/// Upper bound on the encoded size of a placement without its role and resources: three ids and two numbers.
+/// Upper bound on the encoded size of a placement without its role and resources: three ids and two
+/// numbers.
 const PLACEMENT_OVERHEAD_BYTES: usize = 1024;
 /// Upper bound on the bytes that protobuf adds to each element of a list.
 const ELEMENT_OVERHEAD_BYTES: usize = 6;
@@ -34,8 +36,8 @@ const ELEMENT_OVERHEAD_BYTES: usize = 6;
 pub(super) struct AgentPlan {
     pub(super) agent: AgentId,
     pub(super) launches: Vec<ValidLaunch>,
-    /// The resources of the launches, with their allocation role. The sum ends with the first launch that does not fit,
-    /// so that resources which do not exist cannot make it long.
+    /// The resources of the launches, with their allocation role. The sum ends with the first
+    /// launch that does not fit, so that resources which do not exist cannot make it long.
     pub(super) demand: Resources,
 }
 
@@ -87,7 +89,8 @@ fn invalid_operation(operation: &v1::offer::Operation) -> Refusal {
     )
 }
 
-/// Reports an oversized launch as invalid, as ACCEPT does. For a commit, `TooLarge` means that it should be split.
+/// Reports an oversized launch as invalid, as ACCEPT does. For a commit, `TooLarge` means that it
+/// should be split.
 fn refuse_launch(refusal: Refusal) -> Refusal {
     match refusal.kind {
         RefusalKind::TooLarge => Refusal::invalid(refusal),
@@ -148,7 +151,8 @@ fn plan_agent(
             // Tell a shortage from bad input by checking again with ample resources.
             Err(shortage) if shortage.kind == RefusalKind::Invalid => {
                 let requested = launch.requested();
-                // Each task of a group scans these resources, and the work limit does not count them.
+                // Each task of a group scans these resources, and the work limit does not count
+                // them.
                 if requested.iter().count() > RESOURCES_MAX {
                     return Err(shortage);
                 }
@@ -178,8 +182,8 @@ fn plan_agent(
     Ok(plan)
 }
 
-/// Checks the principal's memory budget, and that the placements fit into one command. The master's shell would split a
-/// larger command, and a failover could then keep a part of the commit.
+/// Checks the principal's memory budget, and that the placements fit into one command. The master's
+/// shell would split a larger command, and a failover could then keep a part of the commit.
 fn check_totals(checker: &LaunchChecker<'_>, plans: &[AgentPlan]) -> Result<(), Refusal> {
     let launches = || plans.iter().flat_map(|plan| &plan.launches);
     let tasks = launches().flat_map(|valid| &valid.launch.tasks);
@@ -204,7 +208,8 @@ fn encoded_bytes(resources: &[v1::Resource]) -> usize {
     resources.iter().map(|resource| ELEMENT_OVERHEAD_BYTES + resource.encoded_len()).sum()
 }
 
-/// Converts conflicts for COMMIT_RESULT. A very large result omits `unused`, which the next AVAILABILITY repeats.
+/// Converts conflicts for COMMIT_RESULT. A very large result omits `unused`, which the next
+/// AVAILABILITY repeats.
 pub(super) fn describe_conflicts(
     conflicts: Vec<(AgentId, Conflict)>,
     framework: &Framework,

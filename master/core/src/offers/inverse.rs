@@ -1,9 +1,10 @@
-//! Inverse offers ask frameworks to vacate agents that are scheduled for maintenance, or drained gracefully.
+//! Inverse offers ask frameworks to vacate agents that are scheduled for maintenance, or drained
+//! gracefully.
 //!
-//! Each framework with a task or an offer on such an agent gets one inverse offer. The framework's response sets a
-//! filter. When the filter expires, the framework is asked again if it still holds resources on the agent. Responses
-//! are not binding: they inform operators, and a drain does not wait for a framework that has declined. They are not
-//! replicated, so a new leader asks again.
+//! Each framework with a task or an offer on such an agent gets one inverse offer. The framework's
+//! response sets a filter. When the filter expires, the framework is asked again if it still holds
+//! resources on the agent. Responses are not binding: they inform operators, and a drain does not
+//! wait for a framework that has declined. They are not replicated, so a new leader asks again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,20 +21,23 @@ use crate::offers::{agent_url, refuse_duration};
 use crate::timers::{Timer, Timers};
 use crate::validation::MachineKey;
 
-/// Minimum time between a framework's response and the next inverse offer to it. Mesos waits for its allocation
-/// interval instead. The pause prevents a busy loop if the framework responds with `refuse_seconds` of zero.
+/// Minimum time between a framework's response and the next inverse offer to it. Mesos waits for
+/// its allocation interval instead. The pause prevents a busy loop if the framework responds with
+/// `refuse_seconds` of zero.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Outstanding inverse offers and the frameworks' responses.
 #[derive(Debug, Default)]
 pub(crate) struct InverseOffers {
     by_id: BTreeMap<OfferId, (AgentId, FrameworkId)>,
-    /// The inverse offer and the framework's response, by agent and framework. An entry is created when a framework
-    /// holds resources on an agent that is scheduled for maintenance.
+    /// The inverse offer and the framework's response, by agent and framework. An entry is created
+    /// when a framework holds resources on an agent that is scheduled for maintenance.
     states: BTreeMap<(AgentId, FrameworkId), InverseOfferState>,
-    /// Agents that may need inverse offers. They are checked once the current input has been handled.
+    /// Agents that may need inverse offers. They are checked once the current input has been
+    /// handled.
     due: BTreeSet<AgentId>,
-    /// Agents whose drain waits for frameworks, each with the due time of its [`Timer::MoveDeadline`].
+    /// Agents whose drain waits for frameworks, each with the due time of its
+    /// [`Timer::MoveDeadline`].
     deadlines: BTreeMap<AgentId, u64>,
 }
 
@@ -89,8 +93,8 @@ impl InverseOffers {
         self.answers_by_machine().remove(machine).unwrap_or_default()
     }
 
-    /// Checks that the two indexes of outstanding inverse offers agree: `by_id` and `states` (by agent and
-    /// framework).
+    /// Checks that the two indexes of outstanding inverse offers agree: `by_id` and `states` (by
+    /// agent and framework).
     pub(crate) fn check(&self) -> Result<(), Violation> {
         let mismatched = self.by_id.iter().find(|(offer, key)| {
             self.states.get(*key).and_then(|state| state.outstanding.as_ref()) != Some(*offer)
@@ -186,13 +190,14 @@ impl Master {
                 inverse_offers: Some(event::InverseOffers { inverse_offers }),
                 ..Event::default()
             };
-            // Wait until the maintenance schedule is committed, so that a master crash cannot undo a schedule that
-            // frameworks have seen.
+            // Wait until the maintenance schedule is committed, so that a master crash cannot undo
+            // a schedule that frameworks have seen.
             self.send_event(stream, event, after.max(self.output.last_position()));
         }
     }
 
-    /// Handles ACCEPT_INVERSE_OFFERS and DECLINE_INVERSE_OFFERS. Ids that are no longer outstanding are ignored.
+    /// Handles ACCEPT_INVERSE_OFFERS and DECLINE_INVERSE_OFFERS. Ids that are no longer outstanding
+    /// are ignored.
     pub(crate) fn answer_inverse_offers(
         &mut self,
         now: Now,
@@ -230,8 +235,8 @@ impl Master {
         }
     }
 
-    /// Marks the agent to be checked for inverse offers again, because the `refuse_seconds` of a framework's last
-    /// response have passed.
+    /// Marks the agent to be checked for inverse offers again, because the `refuse_seconds` of a
+    /// framework's last response have passed.
     pub(crate) fn inverse_filter_expired(&mut self, agent: &AgentId) {
         self.inverse_offers.mark_changed(agent);
     }
@@ -248,7 +253,8 @@ impl Master {
         self.inverse_offers.due.extend(agents);
     }
 
-    /// Rescinds the agent's inverse offers and discards the responses, after a schedule change or a disconnection.
+    /// Rescinds the agent's inverse offers and discards the responses, after a schedule change or a
+    /// disconnection.
     pub(crate) fn rescind_inverse_offers_of_agent(&mut self, id: &AgentId) {
         self.drop_inverse_offers(id, true);
     }

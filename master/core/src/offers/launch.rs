@@ -39,8 +39,9 @@ impl<'a> EncodedTasks<'a> {
 
     /// Removes and returns the launches of the call's next operation.
     ///
-    /// Call this for every operation, because an operation of any type can contain tasks. Otherwise the bytes of such an
-    /// unvalidated task would be sent to the agent in place of a later, validated task.
+    /// Call this for every operation, because an operation of any type can contain tasks. Otherwise
+    /// the bytes of such an unvalidated task would be sent to the agent in place of a later,
+    /// validated task.
     pub(super) fn take_launches(&mut self, operation: &mut v1::offer::Operation) -> Vec<Launch> {
         let tasks = operation.launch.take().unwrap_or_default().task_infos;
         let singles = Vec::from_iter(tasks.into_iter().map(|mut task| {
@@ -80,7 +81,8 @@ impl Launch {
         Resources::from_unsorted(parsed.iter().flat_map(Resources::iter)).unallocated()
     }
 
-    /// Returns the tasks as they are sent to the agent. Every task of a group carries the `ExecutorInfo`, as in Mesos.
+    /// Returns the tasks as they are sent to the agent. Every task of a group carries the
+    /// `ExecutorInfo`, as in Mesos.
     pub(super) fn encode(&mut self) -> Vec<Bytes> {
         let mut encoded = std::mem::take(&mut self.encoded).into_iter();
         let encode = |task: &mut v1::TaskInfo| {
@@ -114,8 +116,8 @@ pub(super) fn is_launch(operation: &v1::offer::Operation) -> bool {
     matches!(operation.r#type(), Type::Launch | Type::LaunchGroup)
 }
 
-/// Infers a missing health check type from the fields that are set, for frameworks that predate the type. Mesos does
-/// this for LAUNCH only. Returns whether the task changed.
+/// Infers a missing health check type from the fields that are set, for frameworks that predate the
+/// type. Mesos does this for LAUNCH only. Returns whether the task changed.
 fn infer_health_check(task: &mut v1::TaskInfo) -> bool {
     use v1::health_check::Type;
     let Some(check) = task.health_check.as_mut().filter(|check| check.r#type.is_none()) else {

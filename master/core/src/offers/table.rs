@@ -10,8 +10,9 @@ use super::EXCESS_BYTES_MAX;
 use crate::agents::{Agent, Agents};
 use crate::frameworks::{Framework, Frameworks};
 
-/// Limit on the sum of [`Offer::excess_bytes`] over the offers to all frameworks of one principal. The limit per
-/// framework does not bound that memory, because a principal can subscribe thousands of frameworks.
+/// Limit on the sum of [`Offer::excess_bytes`] over the offers to all frameworks of one principal.
+/// The limit per framework does not bound that memory, because a principal can subscribe thousands
+/// of frameworks.
 const PRINCIPAL_BYTES_MAX: usize = 8 * EXCESS_BYTES_MAX;
 
 /// An outstanding offer.
@@ -152,7 +153,8 @@ impl Offers {
         self.by_serial.range(first..).filter_map(|(_, id)| self.held(id))
     }
 
-    /// Returns the amounts that offers add to the quota consumption of the role, without its sub-roles.
+    /// Returns the amounts that offers add to the quota consumption of the role, without its
+    /// sub-roles.
     pub(crate) fn offered_in(&self, role: &str) -> Quantities {
         self.by_role.get(role).cloned().unwrap_or_default()
     }

@@ -15,7 +15,8 @@ use crate::registry::Registry;
 use crate::tasks::LaunchPosition;
 
 impl Master {
-    /// Loads pending operations from the registry. They are reconciled when their agents reregister.
+    /// Loads pending operations from the registry. They are reconciled when their agents
+    /// reregister.
     pub(crate) fn recover_operations(&mut self, registry: &Registry) {
         for placement in registry.operations.values() {
             let Some(operation) = Operation::from_placement(placement) else { continue };
@@ -31,9 +32,10 @@ impl Master {
         }
     }
 
-    /// Reconciles pending operations with the report of a registering agent. The agent reports every operation that it
-    /// has applied and that is not acknowledged yet. So an operation missing from the report was never applied; the
-    /// master reports it as dropped once and then removes it.
+    /// Reconciles pending operations with the report of a registering agent. The agent reports
+    /// every operation that it has applied and that is not acknowledged yet. So an operation
+    /// missing from the report was never applied; the master reports it as dropped once and then
+    /// removes it.
     pub(crate) fn settle_operations(
         &mut self,
         id: &AgentId,
@@ -48,8 +50,8 @@ impl Master {
         let expected: Vec<Uuid16> = agent.operations().iter().copied().collect();
         let mut dropped = Vec::new();
         for uuid in expected {
-            // The master may just have learned of the task again. The allocator needs no update in this loop, because the
-            // registration goes on to recount all resources of the agent.
+            // The master may just have learned of the task again. The allocator needs no update in
+            // this loop, because the registration goes on to recount all resources of the agent.
             self.hold_for_resize(uuid);
             let Some(operation) = self.operations.get(&uuid) else { continue };
             match reported.get(&uuid) {
@@ -58,8 +60,8 @@ impl Master {
                     self.record_terminal_status(uuid, latest);
                 }
                 Some(_) => {}
-                // The agent no longer reports this operation, but it has ended. Its terminal status only awaits the
-                // framework's acknowledgement.
+                // The agent no longer reports this operation, but it has ended. Its terminal status
+                // only awaits the framework's acknowledgement.
                 None if operation.ended() => {}
                 None => {
                     let message = if operation.order > last {
@@ -77,8 +79,8 @@ impl Master {
         self.send_final_statuses(&dropped, |_| None)
     }
 
-    /// Sends a final status for each of these operations, and removes them. Used when their agent will no longer report
-    /// on them.
+    /// Sends a final status for each of these operations, and removes them. Used when their agent
+    /// will no longer report on them.
     fn send_final_statuses(
         &mut self,
         uuids: &[Uuid16],
@@ -102,7 +104,8 @@ impl Master {
         position
     }
 
-    /// Reports pending operations as unreachable. They may have been applied, and the agent may return to confirm that.
+    /// Reports pending operations as unreachable. They may have been applied, and the agent may
+    /// return to confirm that.
     pub(crate) fn operations_unreachable(&mut self, id: &AgentId, after: Position) {
         let Some(agent) = self.agents.get(id) else { return };
         let operations = agent.operations().iter().filter_map(|uuid| self.operations.get(uuid));
@@ -119,16 +122,17 @@ impl Master {
         }
     }
 
-    /// Removes the operations of a removed agent. If `final_state` is `Some`, frameworks receive a last status:
-    /// pending operations get that state and message, and finished operations keep their status. If `final_state` is
-    /// `None`, no status is sent.
+    /// Removes the operations of a removed agent. If `final_state` is `Some`, frameworks receive a
+    /// last status: pending operations get that state and message, and finished operations keep
+    /// their status. If `final_state` is `None`, no status is sent.
     pub(crate) fn end_operations(
         &mut self,
         agent: &Agent,
         final_state: Option<(OperationState, &str)>,
     ) -> Position {
         let uuids: Vec<Uuid16> = agent.operations().iter().copied().collect();
-        // Count the terminal state in the metrics now, because the operations are removed below without a state change.
+        // Count the terminal state in the metrics now, because the operations are removed below
+        // without a state change.
         if let Some((state, _)) = final_state.filter(|(state, _)| is_terminal(*state)) {
             let operations = uuids.iter().filter_map(|uuid| self.operations.get(uuid));
             for operation in operations.filter(|operation| !operation.ended()) {
@@ -143,8 +147,9 @@ impl Master {
         }
     }
 
-    /// Returns the total resources of a registering agent. These are the reported `total`, which includes dynamic
-    /// reservations and volumes, or the `configured` resources if `total` is empty.
+    /// Returns the total resources of a registering agent. These are the reported `total`, which
+    /// includes dynamic reservations and volumes, or the `configured` resources if `total` is
+    /// empty.
     pub(crate) fn registered_total(
         configured: &Resources,
         total: &[v1::Resource],

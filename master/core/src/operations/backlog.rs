@@ -1,8 +1,8 @@
 //! The limits on a principal's operations that wait for an agent.
 //!
-//! An agent handles the master's messages in order, and syncs its disk for each operation. Without limits, one
-//! principal could queue minutes of such work ahead of the launches and kills of all other principals, and fill the
-//! memory of master and agent.
+//! An agent handles the master's messages in order, and syncs its disk for each operation. Without
+//! limits, one principal could queue minutes of such work ahead of the launches and kills of all
+//! other principals, and fill the memory of master and agent.
 
 use std::collections::BTreeMap;
 
@@ -14,15 +14,16 @@ use mezzo_types::{Principal, Uuid16};
 use super::Operation;
 use crate::refusal::{Refusal, conflict};
 
-/// Maximum number of a principal's pending operations on one agent. The value allows a large ACCEPT.
+/// Maximum number of a principal's pending operations on one agent. The value allows a large
+/// ACCEPT.
 const PENDING_OPERATIONS_MAX: usize = 3000;
 
-/// Size of a principal's pending operations on one agent at which the master refuses the next operation. Master and
-/// agent each keep several copies of an operation.
+/// Size of a principal's pending operations on one agent at which the master refuses the next
+/// operation. Master and agent each keep several copies of an operation.
 const PENDING_BYTES_MAX: usize = 16 << 20;
 
-/// Number of volumes in a principal's pending operations on one agent at which the master refuses the next CREATE or
-/// DESTROY.
+/// Number of volumes in a principal's pending operations on one agent at which the master refuses
+/// the next CREATE or DESTROY.
 const PENDING_VOLUMES_MAX: usize = 256;
 
 /// The operations that this master sent to one agent and that have not ended yet.
@@ -36,9 +37,9 @@ pub(crate) struct Backlog {
 }
 
 impl Backlog {
-    /// Checks that the principal may send an operation of this kind to the agent now. Only the operations that are
-    /// already pending count towards the limits. The new operation does not, so it can succeed even if it exceeds a
-    /// limit on its own.
+    /// Checks that the principal may send an operation of this kind to the agent now. Only the
+    /// operations that are already pending count towards the limits. The new operation does not, so
+    /// it can succeed even if it exceeds a limit on its own.
     pub(crate) fn check(&self, principal: Option<&str>, kind: Type) -> Result<(), Refusal> {
         let principal = principal.and_then(Principal::non_empty);
         let volumes = if creates_or_destroys(kind) { self.volumes.usage(&principal) } else { 0 };

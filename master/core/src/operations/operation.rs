@@ -9,8 +9,9 @@ use crate::size;
 use crate::statistics::OperationCounts;
 use crate::tasks::LaunchPosition;
 
-/// An operation on an agent's resources, such as RESERVE. The master tracks it from the commit of its registry record
-/// until it has ended. An operation with an id is kept longer, until the framework acknowledges its terminal status.
+/// An operation on an agent's resources, such as RESERVE. The master tracks it from the commit of
+/// its registry record until it has ended. An operation with an id is kept longer, until the
+/// framework acknowledges its terminal status.
 #[derive(Debug)]
 pub(crate) struct Operation {
     /// Identifies the operation between master and agent.
@@ -18,21 +19,23 @@ pub(crate) struct Operation {
     /// `None` if an operator requested the operation.
     pub(crate) framework: Option<FrameworkId>,
     pub(crate) agent: AgentId,
-    /// The operation as requested, with its resources in the form in which they were offered. `id` is set if the
-    /// framework wants status updates for the operation.
+    /// The operation as requested, with its resources in the form in which they were offered. `id`
+    /// is set if the framework wants status updates for the operation.
     pub(crate) info: v1::offer::Operation,
-    /// The conversions that the operation applies to the agent's resources, without allocation roles.
+    /// The conversions that the operation applies to the agent's resources, without allocation
+    /// roles.
     pub(crate) steps: Vec<Conversion>,
     /// Sequence number among the launches and operations that were sent to the agent.
     pub(crate) order: LaunchPosition,
     latest: v1::OperationStatus,
-    /// Status that waits for the framework's acknowledgement. It is sent again when the framework resubscribes.
+    /// Status that waits for the framework's acknowledgement. It is sent again when the framework
+    /// resubscribes.
     pub(crate) unacknowledged: Option<Box<v1::OperationStatus>>,
 }
 
 impl Operation {
-    /// Restores an operation from its registry record. The registry has the outcome only of a resize, so any other
-    /// operation starts as pending.
+    /// Restores an operation from its registry record. The registry has the outcome only of a
+    /// resize, so any other operation starts as pending.
     pub(crate) fn from_placement(placement: &OperationPlacement) -> Option<Self> {
         let info = placement.info.clone()?;
         let steps = match info.resize {
@@ -112,9 +115,9 @@ impl Operation {
         status(&self.info, &self.agent, state, Some(message))
     }
 
-    /// Returns a copy of an agent's operation status that has a bounded size, for the master to store and forward. The
-    /// memory for statuses was charged to the principal's budget when the operation began, so an agent must not be able
-    /// to make a status arbitrarily large.
+    /// Returns a copy of an agent's operation status that has a bounded size, for the master to
+    /// store and forward. The memory for statuses was charged to the principal's budget when the
+    /// operation began, so an agent must not be able to make a status arbitrarily large.
     pub(crate) fn reported_status(&self, reported: &v1::OperationStatus) -> v1::OperationStatus {
         let uuid = reported.uuid.as_ref();
         v1::OperationStatus {

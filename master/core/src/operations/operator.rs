@@ -18,9 +18,9 @@ use crate::refusal::{Refusal, conflict, invalid};
 use crate::validation;
 
 impl Master {
-    /// Handles RESERVE_RESOURCES and related calls, and replies once the operation is committed. As in Mesos, offers
-    /// are rescinded one by one until enough resources are free. Offers are kept unless the caller [may
-    /// rescind](may_rescind) them.
+    /// Handles RESERVE_RESOURCES and related calls, and replies once the operation is committed. As
+    /// in Mesos, offers are rescinded one by one until enough resources are free. Offers are kept
+    /// unless the caller [may rescind](may_rescind) them.
     pub(crate) fn operator_operation(
         &mut self,
         now: Now,
@@ -98,9 +98,9 @@ impl Master {
         Ok(position)
     }
 
-    /// Applies an operator's operation, such as RESERVE, to the agent's free resources in the allocator. If the needed
-    /// resources are currently offered, rescinds offers one by one until enough is free. An offer is rescinded only if
-    /// `rescindable` returns true for its role.
+    /// Applies an operator's operation, such as RESERVE, to the agent's free resources in the
+    /// allocator. If the needed resources are currently offered, rescinds offers one by one until
+    /// enough is free. An offer is rescinded only if `rescindable` returns true for its role.
     fn convert_or_rescind(
         &mut self,
         now: Now,
@@ -116,8 +116,9 @@ impl Master {
         Ok(())
     }
 
-    /// Returns the agent's offers to `rescindable` roles that hold resources which `steps` consume. Fails if rescinding
-    /// all these offers would not free enough, so that a refused call rescinds nothing.
+    /// Returns the agent's offers to `rescindable` roles that hold resources which `steps` consume.
+    /// Fails if rescinding all these offers would not free enough, so that a refused call rescinds
+    /// nothing.
     fn offers_to_rescind(
         &self,
         id: &AgentId,
@@ -153,7 +154,8 @@ impl Master {
     }
 }
 
-/// Returns the refusal of an operation that would fail even if all offers of the agent were rescinded.
+/// Returns the refusal of an operation that would fail even if all offers of the agent were
+/// rescinded.
 fn in_use(error: &ConversionError) -> Refusal {
     conflict!(
         "{error}; an operator's call cannot change resources that are in use by tasks or \

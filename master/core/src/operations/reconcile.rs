@@ -1,6 +1,7 @@
 //! RECONCILE_OPERATIONS: resends the latest known status of operations.
 //!
-//! The rules are those of Mesos (`Master::reconcileOperations`). The statuses have no UUID and are not acknowledged.
+//! The rules are those of Mesos (`Master::reconcileOperations`). The statuses have no UUID and are
+//! not acknowledged.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +14,8 @@ use crate::master::Master;
 use crate::operations::Operation;
 
 impl Master {
-    /// Reconciles the listed operations. An empty list means all of the framework's operations that have an id.
+    /// Reconciles the listed operations. An empty list means all of the framework's operations that
+    /// have an id.
     pub(crate) fn reconcile_operations(
         &mut self,
         framework_id: &FrameworkId,
@@ -30,8 +32,8 @@ impl Master {
                 .map(|o| self.reconciled_status(o))
                 .collect()
         } else {
-            // If the call lists a known operation several times, answer only once, because each answer contains a copy
-            // of the operation's resulting resources.
+            // If the call lists a known operation several times, answer only once, because each
+            // answer contains a copy of the operation's resulting resources.
             let mut answered = BTreeSet::new();
             let requested = call.operations.iter();
             requested
@@ -48,8 +50,8 @@ impl Master {
         }
     }
 
-    /// Returns the latest status. If the operation is pending and its agent is unreachable, or has not reregistered
-    /// after a failover, the status says so instead.
+    /// Returns the latest status. If the operation is pending and its agent is unreachable, or has
+    /// not reregistered after a failover, the status says so instead.
     fn reconciled_status(&self, operation: &Operation) -> v1::OperationStatus {
         let id = &operation.agent;
         let agent = self.agents.get(id);

@@ -1,7 +1,7 @@
 //! Resizes of running tasks.
 //!
-//! A resize is an operation, but unlike the other operations it is not speculative. Until the agent answers, the task
-//! holds the larger of its old and new amounts, so that either outcome fits.
+//! A resize is an operation, but unlike the other operations it is not speculative. Until the agent
+//! answers, the task holds the larger of its old and new amounts, so that either outcome fits.
 
 mod plan;
 
@@ -40,8 +40,9 @@ pub(crate) struct Resizes {
 }
 
 impl Resizes {
-    /// Makes the task of a pending resize hold the larger amounts. Returns the task's role and the added resources, which
-    /// the caller must account for in the allocator. Idempotent, and does nothing for any other operation.
+    /// Makes the task of a pending resize hold the larger amounts. Returns the task's role and the
+    /// added resources, which the caller must account for in the allocator. Idempotent, and does
+    /// nothing for any other operation.
     pub(super) fn hold(
         &mut self,
         operation: &Operation,
@@ -63,7 +64,8 @@ impl Resizes {
         self.requests.insert(uuid, request);
     }
 
-    /// Applies and stores the outcome of a resize that has ended. Returns the resources that the task no longer holds.
+    /// Applies and stores the outcome of a resize that has ended. Returns the resources that the
+    /// task no longer holds.
     pub(super) fn end(
         &mut self,
         operation: &Operation,
@@ -104,7 +106,8 @@ impl Resizes {
         released
     }
 
-    /// Answers the operators who wait for these operations, because the agent may not return for a long time.
+    /// Answers the operators who wait for these operations, because the agent may not return for a
+    /// long time.
     pub(crate) fn agent_disconnected<'a>(
         &mut self,
         uuids: impl Iterator<Item = &'a Uuid16>,

@@ -12,24 +12,26 @@ use crate::agents::Agents;
 use crate::frameworks::Frameworks;
 use crate::tasks::LaunchPosition;
 
-/// Number of copies of an operation's resources that the master stores: in the request, in its conversions and in two
-/// statuses.
+/// Number of copies of an operation's resources that the master stores: in the request, in its
+/// conversions and in two statuses.
 const COPIES: usize = 4;
 
-/// Operations by the UUID that identifies them between master and agent. Each operation is also listed with its agent
-/// and, if it has an id, with its framework.
+/// Operations by the UUID that identifies them between master and agent. Each operation is also
+/// listed with its agent and, if it has an id, with its framework.
 #[derive(Debug, Default)]
 pub(crate) struct Operations {
     by_uuid: BTreeMap<Uuid16, Operation>,
-    /// Number of operations that this master has started. It makes their UUIDs unique within the term.
+    /// Number of operations that this master has started. It makes their UUIDs unique within the
+    /// term.
     begun: u64,
 }
 
-/// Operations on one agent, in the order in which they were sent. Only [`Operations`] changes the private fields.
+/// Operations on one agent, in the order in which they were sent. Only [`Operations`] changes the
+/// private fields.
 #[derive(Debug, Default)]
 pub(crate) struct OperationsOfAgent {
-    /// The UUID of each operation, and the principal that is charged for it. The principal is stored here because an
-    /// operation can outlive its framework.
+    /// The UUID of each operation, and the principal that is charged for it. The principal is
+    /// stored here because an operation can outlive its framework.
     uuids: BTreeMap<LaunchPosition, (Uuid16, Option<Principal>)>,
     /// Memory that the operations use, in bytes, by principal.
     bytes: Budget<Option<Principal>>,
@@ -44,7 +46,8 @@ pub(crate) struct OperationsOfFramework {
 }
 
 impl OperationsOfAgent {
-    /// Returns the total size of these operations in bytes, counting each once. The master stores [`COPIES`] copies.
+    /// Returns the total size of these operations in bytes, counting each once. The master stores
+    /// [`COPIES`] copies.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes.total()
     }
@@ -84,12 +87,14 @@ impl OperationsOfAgent {
 }
 
 impl OperationsOfFramework {
-    /// Returns the total size of these operations in bytes, counting each once. The master stores [`COPIES`] copies.
+    /// Returns the total size of these operations in bytes, counting each once. The master stores
+    /// [`COPIES`] copies.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Returns the bytes that are charged to the principal's memory budget for the operations, including all copies.
+    /// Returns the bytes that are charged to the principal's memory budget for the operations,
+    /// including all copies.
     pub(crate) fn charge(&self) -> usize {
         COPIES * self.bytes
     }
@@ -132,7 +137,8 @@ impl Operations {
         self.by_uuid.values()
     }
 
-    /// Returns whether all these operations have ended, whether or not their frameworks have acknowledged that.
+    /// Returns whether all these operations have ended, whether or not their frameworks have
+    /// acknowledged that.
     pub(crate) fn have_ended<'a>(&self, uuids: impl IntoIterator<Item = &'a Uuid16>) -> bool {
         uuids.into_iter().all(|uuid| self.get(uuid).is_none_or(Operation::ended))
     }

@@ -8,8 +8,8 @@ use crate::master::Master;
 use crate::operations::is_terminal;
 
 impl Master {
-    /// Applies an operation status from an agent, and forwards it if the framework requested feedback. The agent
-    /// retries until it receives the acknowledgement.
+    /// Applies an operation status from an agent, and forwards it if the framework requested
+    /// feedback. The agent retries until it receives the acknowledgement.
     pub(crate) fn operation_update(&mut self, now: Now, agent: &AgentId, update: OperationUpdate) {
         let (Some(uuid), Some(status)) =
             (Uuid16::from_slice(&update.operation_uuid), update.status)
@@ -19,8 +19,9 @@ impl Master {
         };
         let operation = self.operations.get(&uuid).filter(|operation| operation.agent == *agent);
         let Some(operation) = operation else {
-            // The master has already forgotten the operation: an earlier acknowledgement was lost, or the framework was
-            // removed. Acknowledge the status so that the agent stops retrying.
+            // The master has already forgotten the operation: an earlier acknowledgement was lost,
+            // or the framework was removed. Acknowledge the status so that the agent stops
+            // retrying.
             self.statistics.operation_updates_invalid += 1;
             let after = self.output.last_position();
             self.acknowledge_to_agent(agent, None, uuid, status.uuid.map(|u| u.value), after);
@@ -52,10 +53,12 @@ impl Master {
         self.acknowledge_to_agent(agent, framework.as_ref(), uuid, status_uuid, after);
     }
 
-    /// Handles ACKNOWLEDGE_OPERATION_STATUS, which must name the status that awaits acknowledgement.
+    /// Handles ACKNOWLEDGE_OPERATION_STATUS, which must name the status that awaits
+    /// acknowledgement.
     ///
-    /// A finished operation is removed from the registry first, and only then may the agent forget it. This order lets
-    /// a new leader conclude that an operation was never applied if the registry has it but the agent does not.
+    /// A finished operation is removed from the registry first, and only then may the agent forget
+    /// it. This order lets a new leader conclude that an operation was never applied if the
+    /// registry has it but the agent does not.
     pub(crate) fn acknowledge_operation(
         &mut self,
         framework_id: &FrameworkId,
@@ -95,8 +98,9 @@ impl Master {
         }
     }
 
-    /// Acknowledges to the agents the operation statuses that a removed framework left unacknowledged, and removes
-    /// those operations. Pending operations continue, and are removed when they end.
+    /// Acknowledges to the agents the operation statuses that a removed framework left
+    /// unacknowledged, and removes those operations. Pending operations continue, and are removed
+    /// when they end.
     pub(crate) fn release_operations(&mut self, framework: &FrameworkId, uuids: &[Uuid16]) {
         for uuid in uuids {
             let Some(operation) = self.operations.get_mut(uuid) else { continue };

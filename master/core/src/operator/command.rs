@@ -14,13 +14,14 @@ use crate::refusal::Refusal;
 use crate::registry::Registry;
 use crate::size;
 
-/// A command from an operator. Unless noted otherwise, the reply is [`Answer::Done`] after the commit.
+/// A command from an operator. Unless noted otherwise, the reply is [`Answer::Done`] after the
+/// commit.
 #[derive(Debug, Clone, PartialEq)]
 pub enum OperatorCommand {
     /// UPDATE_WEIGHTS: unlisted roles keep their weights.
     UpdateWeights(Vec<v1::WeightInfo>),
-    /// UPDATE_QUOTA: applies all quotas atomically. `force` allows limits below the current consumption, and guarantees
-    /// beyond the cluster's capacity.
+    /// UPDATE_QUOTA: applies all quotas atomically. `force` allows limits below the current
+    /// consumption, and guarantees beyond the cluster's capacity.
     UpdateQuotas { quotas: Vec<QuotaConfig>, force: bool },
     /// SET_QUOTA (deprecated): sets both guarantee and limit for a role without a quota.
     SetQuota(QuotaRequest),
@@ -38,9 +39,9 @@ pub enum OperatorCommand {
     Deactivate(AgentId),
     /// Resumes offering the agent.
     Reactivate(AgentId),
-    /// Adds a master at `address` (`host:port`) and replies with [`Answer::Master`]. The new master replaces any master
-    /// listed at that address, which must have lost its data or be gone. The given `node_id` is ignored, because the
-    /// leader assigns a new id.
+    /// Adds a master at `address` (`host:port`) and replies with [`Answer::Master`]. The new master
+    /// replaces any master listed at that address, which must have lost its data or be gone. The
+    /// given `node_id` is ignored, because the leader assigns a new id.
     AddMaster(MasterRecord),
     /// Permanently removes the master with this node id.
     RemoveMaster(u64),
@@ -89,9 +90,11 @@ impl Master {
         }
     }
 
-    /// Rejects the command if the master's disk is full or the command is too large for the replicated log.
+    /// Rejects the command if the master's disk is full or the command is too large for the
+    /// replicated log.
     fn check_command(&self, command: &OperatorCommand) -> Result<(), Refusal> {
-        // The list of masters is small, and may still change. Adding a master with a free disk is a way to recover.
+        // The list of masters is small, and may still change. Adding a master with a free disk is a
+        // way to recover.
         let changes_masters = matches!(
             command,
             OperatorCommand::AddMaster(_)
@@ -104,8 +107,8 @@ impl Master {
         size::operator_command(command)
     }
 
-    /// Loads weights, the maintenance schedule and the list of masters from the registry when this master becomes the
-    /// leader.
+    /// Loads weights, the maintenance schedule and the list of masters from the registry when this
+    /// master becomes the leader.
     pub(crate) fn recover_settings(&mut self, now: Now, registry: &Registry) {
         self.recover_weights(now, registry);
         self.recover_maintenance(registry);

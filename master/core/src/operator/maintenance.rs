@@ -1,8 +1,8 @@
 //! Scheduled maintenance of machines.
 //!
-//! A machine outside the schedule is up. A scheduled machine is *draining*: offers of its agents include the
-//! unavailability, and frameworks receive inverse offers, but nothing is enforced. From START_MAINTENANCE to
-//! STOP_MAINTENANCE it is *down*: its agents are removed and cannot register.
+//! A machine outside the schedule is up. A scheduled machine is *draining*: offers of its agents
+//! include the unavailability, and frameworks receive inverse offers, but nothing is enforced. From
+//! START_MAINTENANCE to STOP_MAINTENANCE it is *down*: its agents are removed and cannot register.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -42,8 +42,9 @@ impl Maintenance {
         self.schedule.windows.is_empty()
     }
 
-    /// Finds a machine's entry by hostname and IP address, or by either alone. The machine's own name need not be
-    /// unique, so it counts only together with the address that the agent has as its hostname.
+    /// Finds a machine's entry by hostname and IP address, or by either alone. The machine's own
+    /// name need not be unique, so it counts only together with the address that the agent has as
+    /// its hostname.
     fn find(&self, info: &v1::AgentInfo, ip: &str) -> Option<(&MachineKey, &Machine)> {
         if self.machines.is_empty() {
             return None;
@@ -96,8 +97,8 @@ impl Maintenance {
 }
 
 impl Master {
-    /// Handles UPDATE_MAINTENANCE_SCHEDULE. Added machines start draining and removed machines are up. A machine that
-    /// is down cannot be removed.
+    /// Handles UPDATE_MAINTENANCE_SCHEDULE. Added machines start draining and removed machines are
+    /// up. A machine that is down cannot be removed.
     pub(crate) fn update_schedule(&mut self, now: Now, schedule: Schedule) -> Outcome {
         let schedule = validation::schedule(schedule)?;
         let mut machines = BTreeMap::new();
@@ -188,8 +189,8 @@ impl Master {
         self.output.persist(CommandKind::PutMaintenance(self.maintenance.to_record()))
     }
 
-    /// After a schedule change, rescinds the offers of agents whose maintenance window changed, and sends new inverse
-    /// offers for them.
+    /// After a schedule change, rescinds the offers of agents whose maintenance window changed, and
+    /// sends new inverse offers for them.
     fn schedule_changed(&mut self, now: Now, before: &Maintenance) {
         let changed: Vec<AgentId> = self
             .agents
@@ -220,8 +221,8 @@ impl Master {
         self.maintenance.unavailability(self.agents.get(agent)?)
     }
 
-    /// Returns whether a registering agent's machine is down for maintenance. If so, removes the agent if it is known,
-    /// and refuses its link.
+    /// Returns whether a registering agent's machine is down for maintenance. If so, removes the
+    /// agent if it is known, and refuses its link.
     pub(crate) fn reject_if_machine_down(
         &mut self,
         now: Now,
@@ -234,8 +235,8 @@ impl Master {
             return false;
         }
         let Some(id) = known_id else {
-            // A new agent has no tasks to kill, so it is not told to shut down. It keeps retrying until the maintenance
-            // is over.
+            // A new agent has no tasks to kill, so it is not told to shut down. It keeps retrying
+            // until the maintenance is over.
             let message = "the machine is down for maintenance: an agent may join once it is up \
                            (`mezzo maintenance stop`)";
             self.refuse_link_after(link, message, false, self.output.last_position());

@@ -1,5 +1,5 @@
-//! The list of masters that should belong to the cluster. The master's I/O layer reconfigures the raft group to match
-//! it.
+//! The list of masters that should belong to the cluster. The master's I/O layer reconfigures the
+//! raft group to match it.
 
 mod format;
 
@@ -22,8 +22,8 @@ use crate::registry::Registry;
 /// Maximum number of masters. Five tolerate two failures; more would be slower and barely safer.
 pub const MASTERS_MAX: usize = 5;
 
-/// The cluster's masters, and the version of the format in which they replicate the registry. Every master supports
-/// that version.
+/// The cluster's masters, and the version of the format in which they replicate the registry. Every
+/// master supports that version.
 #[derive(Debug)]
 pub(crate) struct Masters {
     /// Masters by raft node id.
@@ -45,8 +45,8 @@ impl Masters {
 }
 
 impl Master {
-    /// Adds a master under a new raft node id. Ids are never reused: a master that lost its log has also forgotten its
-    /// votes, and could vote twice under its old id.
+    /// Adds a master under a new raft node id. Ids are never reused: a master that lost its log has
+    /// also forgotten its votes, and could vote twice under its old id.
     pub(crate) fn add_master(&mut self, record: MasterRecord) -> Result<(u64, Position), Refusal> {
         self.check_joining_master(record.format)?;
         let MasterRecord { address, release, format, .. } = record;
@@ -88,8 +88,8 @@ impl Master {
         }
         self.masters.by_node.remove(&node_id);
         self.output.persist(CommandKind::RemoveMaster(RemoveMaster { node_id }));
-        // The removed master may have been the only master that did not support a newer registry format, so try to
-        // raise the format.
+        // The removed master may have been the only master that did not support a newer registry
+        // format, so try to raise the format.
         self.record_master_versions(Vec::new())
     }
 }

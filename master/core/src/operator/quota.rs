@@ -29,12 +29,12 @@ const QUOTAS_MAX: usize = 10_000;
 /// Maximum encoded size of all quotas.
 const QUOTAS_BYTES_MAX: usize = 4 << 20;
 
-/// Maximum number of different resource names in the guarantees of all quotas. The allocator sums the guarantees by
-/// name in a sorted list, which gets slow with many names.
+/// Maximum number of different resource names in the guarantees of all quotas. The allocator sums
+/// the guarantees by name in a sorted list, which gets slow with many names.
 const GUARANTEED_NAMES_MAX: usize = 1000;
 
-/// Maximum number of resources, tasks, executors, frameworks and offers that one UPDATE_QUOTA scans. The master repeats
-/// the whole scan for each role in the call.
+/// Maximum number of resources, tasks, executors, frameworks and offers that one UPDATE_QUOTA
+/// scans. The master repeats the whole scan for each role in the call.
 ///
 /// A call with a single role is always allowed.
 const WORK_MAX: usize = 5_000_000;
@@ -50,15 +50,16 @@ impl Quotas {
         self.by_role.is_empty()
     }
 
-    /// Returns all quotas as they would be after an update. `changed` must list each role at most once.
+    /// Returns all quotas as they would be after an update. `changed` must list each role at most
+    /// once.
     fn after_update<'a>(&'a self, changed: &'a [QuotaConfig]) -> Vec<&'a QuotaConfig> {
         let roles = BTreeSet::from_iter(changed.iter().map(|quota| quota.role.as_str()));
         let kept = self.by_role.values().filter(|quota| !roles.contains(quota.role.as_str()));
         kept.chain(changed.iter().filter(|quota| !is_no_quota(quota))).collect()
     }
 
-    /// Checks that all quotas together stay within their size limits after an update. A size that already exceeds its
-    /// limit is accepted as long as it does not grow.
+    /// Checks that all quotas together stay within their size limits after an update. A size that
+    /// already exceeds its limit is accepted as long as it does not grow.
     fn check_size_limits(&self, changed: &[QuotaConfig]) -> Result<(), Refusal> {
         let (before, after) = (sizes(&self.after_update(&[])), sizes(&self.after_update(changed)));
         let limits = [
@@ -96,8 +97,8 @@ impl Master {
             // Store no default value, so that equal quotas have equal records.
             quota.preemptible.take_if(|preemptible| !*preemptible);
         }
-        // If the call lists a role several times, keep only its last quota. Applying the earlier quotas would be wasted
-        // work, and each costs a scan of all tasks and offers.
+        // If the call lists a role several times, keep only its last quota. Applying the earlier
+        // quotas would be wasted work, and each costs a scan of all tasks and offers.
         let mut seen = BTreeSet::new();
         quotas.reverse();
         quotas.retain(|quota| seen.insert(quota.role.clone()));
@@ -109,7 +110,8 @@ impl Master {
             for quota in &quotas {
                 self.check_consumption(quota)?;
             }
-            // As in Mesos, insufficient capacity is HTTP 409 for SET_QUOTA, but 400 for UPDATE_QUOTA.
+            // As in Mesos, insufficient capacity is HTTP 409 for SET_QUOTA, but 400 for
+            // UPDATE_QUOTA.
             self.check_capacity(&quotas).map_err(|error| invalid!("quota_configs: {error}"))?;
         }
         Ok(self.put_quotas(now, quotas))
@@ -145,13 +147,14 @@ impl Master {
         Ok(self.put_quotas(now, vec![empty]))
     }
 
-    /// Checks the `changed` quotas against those of their ancestors and sub-roles. `force` does not skip this check.
+    /// Checks the `changed` quotas against those of their ancestors and sub-roles. `force` does not
+    /// skip this check.
     fn check_quota_hierarchy(&self, changed: &[QuotaConfig]) -> Result<(), Refusal> {
         hierarchy::check(&self.quotas.after_update(changed)).map_err(Refusal::invalid)
     }
 
-    /// Checks that changing the quotas of `roles` roles in one call would not block the master for too long: each role
-    /// costs a scan of the whole cluster. A single role is always allowed.
+    /// Checks that changing the quotas of `roles` roles in one call would not block the master for
+    /// too long: each role costs a scan of the whole cluster. A single role is always allowed.
     fn check_quota_work(&self, roles: usize) -> Result<(), Refusal> {
         let on_agents: usize = self
             .agents
@@ -171,7 +174,8 @@ impl Master {
         ))
     }
 
-    /// Rejects a limit below the role's consumption. Enforcing it would require killing tasks, which quotas never do.
+    /// Rejects a limit below the role's consumption. Enforcing it would require killing tasks,
+    /// which quotas never do.
     fn check_consumption(&self, quota: &QuotaConfig) -> Result<(), Refusal> {
         if quota.limits.is_empty() {
             return Ok(());
@@ -190,8 +194,9 @@ impl Master {
         Ok(())
     }
 
-    /// Returns the reservations of the role's subtree, used or not, plus the unreserved resources that its tasks and
-    /// executors use. Offers do not count. Scans all tasks and agents, which is acceptable for rare operator calls.
+    /// Returns the reservations of the role's subtree, used or not, plus the unreserved resources
+    /// that its tasks and executors use. Offers do not count. Scans all tasks and agents, which is
+    /// acceptable for rare operator calls.
     fn quota_consumption(&self, role: &str) -> Quantities {
         let mut consumed = Quantities::new();
         let is_reachable = |agent: &&crate::agents::Agent| !agent.is_unreachable();
@@ -215,7 +220,8 @@ impl Master {
         consumed
     }
 
-    /// Checks that the sum of all guarantees, with the `changed` quotas applied, fits into the cluster's capacity.
+    /// Checks that the sum of all guarantees, with the `changed` quotas applied, fits into the
+    /// cluster's capacity.
     fn check_capacity(&self, changed: &[QuotaConfig]) -> Result<(), Refusal> {
         let guaranteed = NestedSums::of_guarantees(&self.quotas.after_update(changed)).total();
         let mut capacity = Quantities::new();
@@ -245,8 +251,8 @@ impl Master {
         position
     }
 
-    /// Stores validated quotas and passes them to the allocator. Followers call this too, so that a follower already
-    /// knows each role's quota consumption when it becomes the leader.
+    /// Stores validated quotas and passes them to the allocator. Followers call this too, so that a
+    /// follower already knows each role's quota consumption when it becomes the leader.
     pub(crate) fn adopt_quotas(&mut self, now: Now, quotas: Vec<QuotaConfig>) {
         if self.quotas.by_role.is_empty() {
             for id in self.agents.recovered().clone() {
@@ -264,9 +270,10 @@ impl Master {
         self.output.view(ViewChange::Quotas(self.quotas.by_role.clone()));
     }
 
-    /// After a quota change, rescinds the role's offers that exceed its new limit, and other roles' offers whose
-    /// resources are needed for its new guarantee. As in Mesos, this may rescind more offers than necessary. That is
-    /// harmless, because the resources are offered again immediately.
+    /// After a quota change, rescinds the role's offers that exceed its new limit, and other roles'
+    /// offers whose resources are needed for its new guarantee. As in Mesos, this may rescind more
+    /// offers than necessary. That is harmless, because the resources are offered again
+    /// immediately.
     fn rescind_for_quota(&mut self, now: Now, quota: &QuotaConfig) {
         let Quota { guarantees, limits, .. } = allocator_quota(quota);
         let within = |role: &str| role == quota.role || is_strict_subrole(role, &quota.role);
@@ -289,7 +296,8 @@ impl Master {
                 self.rescind_offer(now, &offer);
             }
         }
-        // Offers to related roles go first, because they also take up the room below the ancestors' limits.
+        // Offers to related roles go first, because they also take up the room below the ancestors'
+        // limits.
         let is_related = |offer: &crate::offers::Offer| {
             top_level_role(&offer.role) == top_level_role(&quota.role)
         };
@@ -303,8 +311,8 @@ impl Master {
         }
     }
 
-    /// Counts the reservations and tasks that the registry lists for an agent towards quotas, until the agent
-    /// reregisters after a failover.
+    /// Counts the reservations and tasks that the registry lists for an agent towards quotas, until
+    /// the agent reregisters after a failover.
     pub(crate) fn charge_recovered_agent(&mut self, id: &AgentId) {
         let Some(agent) = self.agents.get(id) else { return };
         self.allocator.await_agent(id, agent.total().clone());
@@ -316,7 +324,8 @@ impl Master {
     }
 }
 
-/// Returns the number of quotas, their encoded size, and the number of different resources that they guarantee.
+/// Returns the number of quotas, their encoded size, and the number of different resources that
+/// they guarantee.
 fn sizes(quotas: &[&QuotaConfig]) -> [usize; 3] {
     let bytes = quotas.iter().map(|quota| quota.encoded_len()).sum();
     let names = BTreeSet::from_iter(quotas.iter().flat_map(|quota| quota.guarantees.keys()));

@@ -1,4 +1,5 @@
-//! Weights of roles. A role with twice the weight of a sibling role gets twice its share of resources.
+//! Weights of roles. A role with twice the weight of a sibling role gets twice its share of
+//! resources.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,8 @@ use crate::operator::Outcome;
 use crate::refusal::{Refusal, invalid};
 use crate::registry::{Registry, is_default_weight};
 
-/// Maximum number of roles with a weight other than 1. The limit exists because each update copies all weights.
+/// Maximum number of roles with a weight other than 1. The limit exists because each update copies
+/// all weights.
 const WEIGHTS_MAX: usize = 10_000;
 
 /// Weights by role. Roles with the default weight of 1 have no entry.
@@ -23,9 +25,9 @@ pub(crate) struct Weights {
 }
 
 impl Weights {
-    /// Checks that the number of stored weights stays within the limit after an update. `changed` maps each updated
-    /// role to `true` if its new weight is stored, and to `false` if the new weight is the default, which is not
-    /// stored.
+    /// Checks that the number of stored weights stays within the limit after an update. `changed`
+    /// maps each updated role to `true` if its new weight is stored, and to `false` if the new
+    /// weight is the default, which is not stored.
     fn check_size_limit(&self, changed: &BTreeMap<&str, bool>) -> Result<(), Refusal> {
         let kept = self.by_role.keys().filter(|role| !changed.contains_key(role.as_str())).count();
         let count = kept + changed.values().filter(|has_entry| **has_entry).count();
@@ -45,8 +47,8 @@ impl Weights {
 }
 
 impl Master {
-    /// Handles UPDATE_WEIGHTS as Mesos does (`src/master/weights_handler.cpp`). If a listed role or a descendant has a
-    /// framework, all offers are rescinded and reallocated with the new weights.
+    /// Handles UPDATE_WEIGHTS as Mesos does (`src/master/weights_handler.cpp`). If a listed role or
+    /// a descendant has a framework, all offers are rescinded and reallocated with the new weights.
     pub(crate) fn update_weights(&mut self, now: Now, weights: Vec<WeightInfo>) -> Outcome {
         let weights = validate_weights(weights)?;
         let mut changed = BTreeMap::new();

@@ -81,7 +81,8 @@ impl Registry {
         }
     }
 
-    /// Checks for tasks and operations with an unknown agent or framework. Such records would never be removed.
+    /// Checks for tasks and operations with an unknown agent or framework. Such records would never
+    /// be removed.
     fn check_placement_references(&self, findings: &mut Findings) {
         let has_agent = |id: &str| {
             let agent = self.agents.get(id);
@@ -119,8 +120,8 @@ impl Registry {
         }
     }
 
-    /// Checks that no id can be issued twice: the number in each id of this cluster must be below the counter from
-    /// which the next id is taken.
+    /// Checks that no id can be issued twice: the number in each id of this cluster must be below
+    /// the counter from which the next id is taken.
     fn check_id_counters(&self, findings: &mut Findings) {
         let counters = &self.counters;
         let cluster = counters.cluster_id.as_str();
@@ -151,8 +152,8 @@ impl Registry {
         for id in self.frameworks.keys().map(FrameworkId::as_ref) {
             check("framework", id, number(id, "-"), counters.next_framework);
         }
-        // Despite its name, `next_master` holds the last number issued. The agent and framework counters hold the next
-        // number to issue.
+        // Despite its name, `next_master` holds the last number issued. The agent and framework
+        // counters hold the next number to issue.
         for node_id in self.masters.keys().filter(|node_id| **node_id > counters.next_master) {
             findings.add(
                 "no-id-twice",

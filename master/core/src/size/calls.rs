@@ -5,30 +5,31 @@ use mezzo_proto::v1::scheduler::Call;
 
 use crate::refusal::{Refusal, too_large};
 
-/// Maximum size of the data in a MESSAGE call. The master drops such messages once its send queue to the agent is half
-/// full. A message queued just before that point must fit into the other half, because the master closes the agent's
-/// connection if the queue overflows.
+/// Maximum size of the data in a MESSAGE call. The master drops such messages once its send queue
+/// to the agent is half full. A message queued just before that point must fit into the other half,
+/// because the master closes the agent's connection if the queue overflows.
 const EXECUTOR_MESSAGE_BYTES_MAX: usize = 16 << 20;
 
-/// Maximum number of tasks or operations to reconcile in one call. The master handles no other calls until it has
-/// answered all entries.
+/// Maximum number of tasks or operations to reconcile in one call. The master handles no other
+/// calls until it has answered all entries.
 ///
 /// If a call lists a known task or operation twice, the master answers once.
 const RECONCILED_MAX: usize = 100_000;
 
-/// Maximum number of operations, and of launched tasks, in one ACCEPT. Each becomes a message to the agent.
+/// Maximum number of operations, and of launched tasks, in one ACCEPT. Each becomes a message to
+/// the agent.
 const OPERATIONS_MAX: usize = 10_000;
 
-/// Maximum length of a list of roles to revive or suppress. It is higher than the limit on a framework's roles, because
-/// a list may repeat a role.
+/// Maximum length of a list of roles to revive or suppress. It is higher than the limit on a
+/// framework's roles, because a list may repeat a role.
 pub(crate) const LISTED_ROLES_MAX: usize = 10_000;
 
-/// Limits the time for parsing the range and set resources of one call, such as ports. Each resource is merged into a
-/// list, which requires a scan of all ranges and set items that are already in the list. This constant is the maximum
-/// number of ranges and items scanned in total.
+/// Limits the time for parsing the range and set resources of one call, such as ports. Each
+/// resource is merged into a list, which requires a scan of all ranges and set items that are
+/// already in the list. This constant is the maximum number of ranges and items scanned in total.
 ///
-/// A list costs the number of its range and set resources, multiplied by the total number of ranges and items in them.
-/// For example, a task with one `ports` resource of three ranges costs 1 × 3.
+/// A list costs the number of its range and set resources, multiplied by the total number of ranges
+/// and items in them. For example, a task with one `ports` resource of three ranges costs 1 × 3.
 const VALUES_MAX: usize = 1_000_000;
 
 /// Checks the number of entries in a scheduler call, and the size of a message for an executor.
@@ -74,7 +75,8 @@ pub(crate) fn tasks_of(operation: &v1::offer::Operation) -> impl Iterator<Item =
     launched.chain(operation.launch_group.iter().flat_map(|group| &group.task_group.tasks))
 }
 
-/// Returns the resource lists of an operation, regardless of its type. Tasks and executors are not included.
+/// Returns the resource lists of an operation, regardless of its type. Tasks and executors are not
+/// included.
 pub(crate) fn resource_lists(
     operation: &v1::offer::Operation,
 ) -> impl Iterator<Item = &[v1::Resource]> {
@@ -109,8 +111,8 @@ pub(crate) fn is_cheap_to_parse(list: &[v1::Resource]) -> bool {
     parsing_steps(list) <= VALUES_MAX
 }
 
-/// Limits the number of ranges and set items before they are parsed. Parsing takes quadratic time, because merging a
-/// resource scans all earlier values of its list.
+/// Limits the number of ranges and set items before they are parsed. Parsing takes quadratic time,
+/// because merging a resource scans all earlier values of its list.
 pub(crate) fn check_parsing_cost<'a>(
     operations: impl IntoIterator<Item = &'a v1::offer::Operation>,
 ) -> Result<(), Refusal> {

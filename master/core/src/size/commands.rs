@@ -5,8 +5,8 @@ use prost::Message;
 use crate::operator::OperatorCommand;
 use crate::refusal::{Refusal, too_large};
 
-/// Maximum size of a command in the replicated log, in bytes. Each kind of registry record has a lower limit of its
-/// own, so a single record always fits.
+/// Maximum size of a command in the replicated log, in bytes. Each kind of registry record has a
+/// lower limit of its own, so a single record always fits.
 pub const COMMAND_BYTES_MAX: usize = 8 << 20;
 
 /// Checks that an operator command is small enough for the replicated log.
@@ -21,7 +21,8 @@ pub(crate) fn operator_command(command: &OperatorCommand) -> Result<(), Refusal>
     ))
 }
 
-/// Returns an upper bound on the size of the command's log record. Every new operator command needs a case here.
+/// Returns an upper bound on the size of the command's log record. Every new operator command needs
+/// a case here.
 fn log_bytes(command: &OperatorCommand) -> usize {
     /// Upper bound on the protobuf tags and lengths around a list element, in bytes.
     const FRAME: usize = 16;
@@ -35,12 +36,14 @@ fn log_bytes(command: &OperatorCommand) -> usize {
         OperatorCommand::SetQuota(request) => 2 * request.encoded_len(),
         OperatorCommand::RemoveQuota { role } => role.len() + FRAME,
         OperatorCommand::UpdateSchedule(schedule) => {
-            // The record stores each machine twice: in its maintenance window, and in the list of machines.
+            // The record stores each machine twice: in its maintenance window, and in the list of
+            // machines.
             let machines = schedule.windows.iter().map(|window| {
                 let per_machine = window.unavailability.encoded_len() + FRAME;
                 total(&window.machine_ids) + per_machine * window.machine_ids.len()
             });
-            // Both copies of a hostname are converted to lowercase, which can make a non-ASCII name up to 50% longer.
+            // Both copies of a hostname are converted to lowercase, which can make a non-ASCII name
+            // up to 50% longer.
             let ids = schedule.windows.iter().flat_map(|window| &window.machine_ids);
             let growth = ids.map(|id| id.hostname()).filter(|name| !name.is_ascii()).map(str::len);
             schedule.encoded_len() + machines.sum::<usize>() + growth.sum::<usize>()

@@ -8,32 +8,34 @@ use prost::Message;
 use super::resources::check_agent_resources;
 use crate::refusal::{Refusal, too_large};
 
-/// Maximum size of an AgentInfo, including the configured resources and attributes. Every API response that lists
-/// agents contains the AgentInfo.
+/// Maximum size of an AgentInfo, including the configured resources and attributes. Every API
+/// response that lists agents contains the AgentInfo.
 pub(crate) const AGENT_INFO_BYTES_MAX: usize = 128 << 10;
 
-/// Maximum length of an agent's hostname, region, zone, boot ID and address. The master keeps them for weeks after the
-/// agent disconnects, and matches regular expressions against some of them. DNS names have at most 253 bytes.
+/// Maximum length of an agent's hostname, region, zone, boot ID and address. The master keeps them
+/// for weeks after the agent disconnects, and matches regular expressions against some of them. DNS
+/// names have at most 253 bytes.
 const AGENT_NAME_BYTES_MAX: usize = 255;
 
 /// Maximum size of a FrameworkInfo that an agent reports after the registry was lost. It exceeds
-/// [`super::FRAMEWORK_INFO_BYTES_MAX`], because the framework may have subscribed before that limit was introduced.
+/// [`super::FRAMEWORK_INFO_BYTES_MAX`], because the framework may have subscribed before that limit
+/// was introduced.
 const REPORTED_FRAMEWORK_BYTES_MAX: usize = 4 << 20;
 
-/// Maximum number of ranges, mostly of ports, in the executors and tasks of one agent registration. The limit bounds
-/// the cost of adding up their resources. Tasks that the master already knows do not count, because they were checked
-/// at launch.
+/// Maximum number of ranges, mostly of ports, in the executors and tasks of one agent registration.
+/// The limit bounds the cost of adding up their resources. Tasks that the master already knows do
+/// not count, because they were checked at launch.
 ///
-/// The same limit applies to the ranges that the master has accumulated from all registrations of one agent. Beyond it,
-/// the master accepts the agent, but treats newly reported ports as free.
+/// The same limit applies to the ranges that the master has accumulated from all registrations of
+/// one agent. Beyond it, the master accepts the agent, but treats newly reported ports as free.
 pub(crate) const USED_RANGES_MAX: usize = 5000;
 
-/// Maximum memory that the tasks in one message from an agent may take once decoded. A correct agent never reports more
-/// than half of this amount.
+/// Maximum memory that the tasks in one message from an agent may take once decoded. A correct
+/// agent never reports more than half of this amount.
 const REPORTED_TASKS_BYTES_MAX: usize = 512 << 20;
 
-/// Maximum number of tasks and executors in one registration. An agent limits itself to 16,000. The master's limit is
-/// higher, because a refused registration would cut off all tasks of the agent.
+/// Maximum number of tasks and executors in one registration. An agent limits itself to 16,000. The
+/// master's limit is higher, because a refused registration would cut off all tasks of the agent.
 const REPORTED_MAX: usize = 50_000;
 
 fn used_ranges(register: &Register, is_known: impl Fn(&str, &str) -> bool) -> usize {
@@ -51,9 +53,9 @@ fn used_ranges(register: &Register, is_known: impl Fn(&str, &str) -> bool) -> us
         + executors.map(|executor| count(&executor.resources)).sum::<usize>()
 }
 
-/// Checks how much memory the tasks that an agent reports would take once decoded. Removes each task whose `TaskInfo`
-/// is malformed or too large to decode. The `TaskInfo`s are embedded as opaque bytes, so the memory limit for decoding
-/// the enclosing message does not cover them.
+/// Checks how much memory the tasks that an agent reports would take once decoded. Removes each
+/// task whose `TaskInfo` is malformed or too large to decode. The `TaskInfo`s are embedded as
+/// opaque bytes, so the memory limit for decoding the enclosing message does not cover them.
 pub(crate) fn reported_tasks<'a>(
     lists: impl IntoIterator<Item = &'a mut Vec<AgentTask>>,
 ) -> Result<(), Refusal> {
@@ -74,8 +76,8 @@ pub(crate) fn reported_tasks<'a>(
     ))
 }
 
-/// Checks the size of an agent's registration. `is_known` takes a framework id and a task id, and returns whether the
-/// master knows the task.
+/// Checks the size of an agent's registration. `is_known` takes a framework id and a task id, and
+/// returns whether the master knows the task.
 pub(crate) fn registration(
     register: &Register,
     is_known: impl Fn(&str, &str) -> bool,
@@ -95,9 +97,9 @@ pub(crate) fn registration(
         ));
     }
     check_agent_resources(&register.total_resources, Message::encoded_len)?;
-    // The master writes a reported `FrameworkInfo` to the log if the registry has lost that framework, so it must fit
-    // into a log entry. The usual, lower limit does not apply, because the framework may have subscribed before that
-    // limit existed.
+    // The master writes a reported `FrameworkInfo` to the log if the registry has lost that
+    // framework, so it must fit into a log entry. The usual, lower limit does not apply, because
+    // the framework may have subscribed before that limit existed.
     let largest = register.frameworks.iter().map(Message::encoded_len).max().unwrap_or_default();
     if largest > REPORTED_FRAMEWORK_BYTES_MAX {
         return Err(too_large!(

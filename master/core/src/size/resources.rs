@@ -13,25 +13,26 @@ use crate::refusal::{Refusal, too_large};
 /// A resource counts as its encoded size, plus 48 bytes for each reservation label.
 pub(crate) const AGENT_RESOURCES_BYTES_MAX: usize = 2 << 20;
 
-/// Maximum number of reservations and volumes on an agent. The master scans all of them for each offer and each task on
-/// that agent.
+/// Maximum number of reservations and volumes on an agent. The master scans all of them for each
+/// offer and each task on that agent.
 const AGENT_RESOURCES_MAX: usize = 2000;
 
-/// Maximum number of reservations and volumes that one top-level role, with its subroles, may have on one agent.
-/// Without this limit, one role could use up [`AGENT_RESOURCES_MAX`] and block all other roles, even after its
-/// frameworks are gone.
+/// Maximum number of reservations and volumes that one top-level role, with its subroles, may have
+/// on one agent. Without this limit, one role could use up [`AGENT_RESOURCES_MAX`] and block all
+/// other roles, even after its frameworks are gone.
 const ROLE_RESOURCES_MAX: usize = 500;
 
-/// Maximum size of the reservations and volumes of a top-level role's subtree on one agent, so that one role cannot use
-/// up the agent's limit.
+/// Maximum size of the reservations and volumes of a top-level role's subtree on one agent, so that
+/// one role cannot use up the agent's limit.
 const ROLE_RESOURCES_BYTES_MAX: usize = AGENT_RESOURCES_BYTES_MAX / 4;
 
-/// Maximum length of the name of a scalar resource of an agent or a quota. The allocator compares these names often.
+/// Maximum length of the name of a scalar resource of an agent or a quota. The allocator compares
+/// these names often.
 pub(crate) const RESOURCE_NAME_BYTES_MAX: usize = 255;
 
-/// Maximum number of ranges, mostly of ports. It applies to the offered resources that remain after a launch, and to an
-/// agent's resources after an operation. The number can grow, because taking ports from the middle of a range splits
-/// it.
+/// Maximum number of ranges, mostly of ports. It applies to the offered resources that remain after
+/// a launch, and to an agent's resources after an operation. The number can grow, because taking
+/// ports from the middle of a range splits it.
 pub(crate) const RANGES_MAX: usize = 2500;
 
 /// A function that returns the size of a resource.
@@ -73,9 +74,10 @@ pub(crate) fn check_converted_resources(
         check_role_resources(&messages, measure)
     };
     match check(after, resource_bytes) {
-        // The agent's resources exceeded the limit even before this operation. That is possible because earlier
-        // releases measured their encoded length, not their memory use. Keep measuring the encoded length for such an
-        // agent; otherwise every operation on it would fail.
+        // The agent's resources exceeded the limit even before this operation. That is possible
+        // because earlier releases measured their encoded length, not their memory use. Keep
+        // measuring the encoded length for such an agent; otherwise every operation on it would
+        // fail.
         Err(_) if check(before, resource_bytes).is_err() => check(after, Message::encoded_len),
         result => result,
     }
@@ -102,7 +104,8 @@ pub(super) fn check_agent_resources(
     ))
 }
 
-/// Checks the number and the size of the reservations and volumes that each top-level role has on one agent.
+/// Checks the number and the size of the reservations and volumes that each top-level role has on
+/// one agent.
 fn check_role_resources(resources: &[v1::Resource], measure: Measure) -> Result<(), Refusal> {
     let mut by_role = BTreeMap::<&str, (usize, usize)>::new();
     for resource in resources {

@@ -14,12 +14,14 @@ pub(crate) const TASK_BYTES_MAX: usize = 4 << 20;
 /// Maximum size of an ExecutorInfo. The master keeps it while the executor runs.
 pub(crate) const EXECUTOR_BYTES_MAX: usize = 1 << 20;
 
-/// Maximum size of the task fields that the master keeps for GET_TASKS, such as the name and the labels.
+/// Maximum size of the task fields that the master keeps for GET_TASKS, such as the name and the
+/// labels.
 pub(crate) const TASK_DESCRIPTION_BYTES_MAX: usize = 256 << 10;
 
 /// Maximum total size of the tasks in one ACCEPT. One agent must checkpoint them together.
 ///
-/// Each launch carries a copy of the FrameworkInfo. These copies have a separate limit of the same size.
+/// Each launch carries a copy of the FrameworkInfo. These copies have a separate limit of the same
+/// size.
 pub(crate) const ACCEPT_BYTES_MAX: usize = 24 << 20;
 
 /// Checks how many resources a task or an executor asks for.
@@ -37,7 +39,8 @@ fn check_resource_count(
     ))
 }
 
-/// Checks the size of a task. `bytes` is its encoded length as sent to the agent, including unknown fields.
+/// Checks the size of a task. `bytes` is its encoded length as sent to the agent, including unknown
+/// fields.
 pub(crate) fn task(task: &v1::TaskInfo, bytes: usize) -> Result<(), Refusal> {
     let id = &task.task_id.value;
     if bytes > TASK_BYTES_MAX {
@@ -83,7 +86,8 @@ pub(crate) fn executor(executor: &v1::ExecutorInfo) -> Result<(), Refusal> {
     ))
 }
 
-/// Returns the size of the task fields that the API view (the copy of the state that serves reads) keeps.
+/// Returns the size of the task fields that the API view (the copy of the state that serves reads)
+/// keeps.
 pub(super) fn description_bytes(task: &v1::TaskInfo) -> usize {
     fn length<M: Message>(part: Option<&M>) -> usize {
         part.map_or(0, Message::encoded_len)

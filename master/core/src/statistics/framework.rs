@@ -35,8 +35,8 @@ impl FrameworkCounts {
         &self.events
     }
 
-    /// Returns the numbers of valid operations in ACCEPT calls, indexed by the enum value of their type. Each task of a
-    /// LAUNCH counts separately.
+    /// Returns the numbers of valid operations in ACCEPT calls, indexed by the enum value of their
+    /// type. Each task of a LAUNCH counts separately.
     pub fn operations(&self) -> &[Count; OPERATION_TYPES] {
         &self.operations
     }

@@ -11,8 +11,9 @@ use crate::operations::is_terminal;
 /// Number of operation states.
 pub const OPERATION_STATES: usize = 10;
 
-/// Numbers of operations by type and state. As in Mesos, each non-terminal state has a gauge and each terminal state
-/// has a counter. All clones of [`Statistics`](super::Statistics) share these numbers.
+/// Numbers of operations by type and state. As in Mesos, each non-terminal state has a gauge and
+/// each terminal state has a counter. All clones of [`Statistics`](super::Statistics) share these
+/// numbers.
 #[derive(Debug, Default)]
 pub struct OperationCounts([[AtomicI64; OPERATION_STATES]; OPERATION_TYPES + 1]);
 
@@ -33,8 +34,8 @@ impl OperationCounts {
         self.add(kind, to, 1);
     }
 
-    /// Decrements the gauge for an operation that the master removed. Counters of terminal states are never
-    /// decremented.
+    /// Decrements the gauge for an operation that the master removed. Counters of terminal states
+    /// are never decremented.
     pub(crate) fn count_removed(&self, kind: Type, state: OperationState) {
         if !is_terminal(state) {
             self.add(kind, state, -1);

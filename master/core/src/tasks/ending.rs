@@ -1,8 +1,9 @@
 //! Removed frameworks whose tasks and executors have not ended yet.
 //!
-//! Agents give the tasks of a removed framework a grace period. The tasks' resources stay allocated, and are not
-//! offered, until the agent reports that all these tasks have ended or reregisters without them. Until then the
-//! operator API lists the tasks as orphan tasks, which is Mesos' term for tasks without a framework.
+//! Agents give the tasks of a removed framework a grace period. The tasks' resources stay
+//! allocated, and are not offered, until the agent reports that all these tasks have ended or
+//! reregisters without them. Until then the operator API lists the tasks as orphan tasks, which is
+//! Mesos' term for tasks without a framework.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,15 +19,15 @@ use crate::master::Master;
 use crate::tasks::{Task, from_master, reported_resources, reported_role};
 use crate::validation;
 
-/// Maximum number of (removed framework, top-level role) pairs for which the master tracks the resources still in use
-/// on a registering agent. Further pairs are ignored. The limit is needed because these records are not charged to any
-/// principal's memory budget.
+/// Maximum number of (removed framework, top-level role) pairs for which the master tracks the
+/// resources still in use on a registering agent. Further pairs are ignored. The limit is needed
+/// because these records are not charged to any principal's memory budget.
 const HOLDERS_MAX: usize = 100;
 
 impl Master {
-    /// Keeps the resources of a removed framework's task or executor allocated until the agent reports that the
-    /// framework's tasks have ended. Releases the resources immediately if the agent has not
-    /// registered with this leader.
+    /// Keeps the resources of a removed framework's task or executor allocated until the agent
+    /// reports that the framework's tasks have ended. Releases the resources immediately if the
+    /// agent has not registered with this leader.
     pub(crate) fn release_when_ended(
         &mut self,
         now: Now,
@@ -40,8 +41,8 @@ impl Master {
         }
     }
 
-    /// Keeps a task of a removed framework visible, and its resources allocated, until the agent reports that the
-    /// framework's tasks have ended.
+    /// Keeps a task of a removed framework visible, and its resources allocated, until the agent
+    /// reports that the framework's tasks have ended.
     pub(crate) fn orphan_task(&mut self, now: Now, task: &Task) {
         let Task { framework, id, agent, resources, .. } = task;
         self.release_when_ended(now, framework, agent, resources);
@@ -61,8 +62,8 @@ impl Master {
         self.output.view(ViewChange::OrphanTasksRemoved { framework, agent });
     }
 
-    /// Stops waiting for the removed frameworks on an agent that is lost or registers again. The caller must remove or
-    /// replace the agent in the allocator.
+    /// Stops waiting for the removed frameworks on an agent that is lost or registers again. The
+    /// caller must remove or replace the agent in the allocator.
     pub(crate) fn forget_ending(&mut self, id: &AgentId) {
         let Some(agent) = self.agents.get_mut(id) else { return };
         for framework in agent.replace_ending(BTreeMap::new()).into_keys() {
@@ -70,8 +71,9 @@ impl Master {
         }
     }
 
-    /// Records the tasks and executors of removed frameworks that still hold resources on a registering agent. This
-    /// includes tasks that the agent is not shutting down yet, because it has not heard of the framework's removal.
+    /// Records the tasks and executors of removed frameworks that still hold resources on a
+    /// registering agent. This includes tasks that the agent is not shutting down yet, because it
+    /// has not heard of the framework's removal.
     pub(crate) fn settle_ending(&mut self, now: Now, id: &AgentId, register: &Register) {
         if !register.reports_ended_frameworks {
             return;
@@ -146,8 +148,8 @@ fn has_valid_id(info: &v1::TaskInfo) -> bool {
     validation::id::check("id", &info.task_id.value).is_ok()
 }
 
-/// Returns the top level of the resources' allocation role, which bounds the number of holders. Returns `*` if no
-/// resource has a role, as with frameworks that have a single role.
+/// Returns the top level of the resources' allocation role, which bounds the number of holders.
+/// Returns `*` if no resource has a role, as with frameworks that have a single role.
 fn quota_role(resources: &[v1::Resource]) -> String {
     let role = reported_role(resources, &BTreeSet::new());
     role.as_deref().map_or("*", top_level_role).to_owned()

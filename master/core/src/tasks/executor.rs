@@ -1,7 +1,8 @@
 //! The master's records of executors and their resources.
 //!
-//! An executor is tracked from its launch until its agent reports its exit or registers without it. Executors are not
-//! in the registry; a new leader learns them from the agents. Command tasks have no executor.
+//! An executor is tracked from its launch until its agent reports its exit or registers without it.
+//! Executors are not in the registry; a new leader learns them from the agents. Command tasks have
+//! no executor.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,9 +39,9 @@ impl Executor {
         memory_of(&self.info) + size::of_held_role(&self.role)
     }
 
-    /// Returns the form in which ExecutorInfos are stored and compared: with `framework_id` set, resources merged and
-    /// secrets removed. Secrets cannot be compared, because a new leader learns executors from the agents without their
-    /// secrets.
+    /// Returns the form in which ExecutorInfos are stored and compared: with `framework_id` set,
+    /// resources merged and secrets removed. Secrets cannot be compared, because a new leader
+    /// learns executors from the agents without their secrets.
     pub(crate) fn normalized(
         info: &v1::ExecutorInfo,
         framework: &FrameworkId,
@@ -105,7 +106,8 @@ impl Master {
         self.send_executor_lost(id, &key, Some(exited.wait_status));
     }
 
-    /// Sends FAILURE for an executor if its framework is connected. As in Mesos, the event is not retried.
+    /// Sends FAILURE for an executor if its framework is connected. As in Mesos, the event is not
+    /// retried.
     fn send_executor_lost(&mut self, id: &AgentId, key: &ExecutorKey, status: Option<i32>) {
         let Some(stream) = self.frameworks.stream_of(&key.0) else { return };
         let failure = event::Failure {
@@ -121,8 +123,9 @@ impl Master {
         self.send_event(stream, event, Position(0));
     }
 
-    /// Updates the master's executor records to match the executors that a registering agent reports. Does not update
-    /// the allocator, because the caller adds the agent to the allocator afterwards.
+    /// Updates the master's executor records to match the executors that a registering agent
+    /// reports. Does not update the allocator, because the caller adds the agent to the allocator
+    /// afterwards.
     pub(crate) fn settle_executors(
         &mut self,
         id: &AgentId,
@@ -173,8 +176,8 @@ impl Master {
         roles
     }
 
-    /// Returns an executor's allocation role. Uses the first of these that exists: the role in its resources, the role
-    /// of its tasks, its framework's first role, and `*`.
+    /// Returns an executor's allocation role. Uses the first of these that exists: the role in its
+    /// resources, the role of its tasks, its framework's first role, and `*`.
     fn role_of_executor(
         &self,
         key: &ExecutorKey,
@@ -189,8 +192,8 @@ impl Master {
             .unwrap_or_else(|| "*".to_owned())
     }
 
-    /// Removes an agent's executors. Their resources are not returned to the allocator, because the whole agent is
-    /// removed from the allocator.
+    /// Removes an agent's executors. Their resources are not returned to the allocator, because the
+    /// whole agent is removed from the allocator.
     pub(crate) fn drop_executors_of_agent(&mut self, id: &AgentId) {
         let keys = self.agents.get(id).map(|agent| agent.executors().keys().cloned().collect());
         let keys: Vec<ExecutorKey> = keys.unwrap_or_default();
@@ -230,7 +233,8 @@ impl Master {
             executor_id: message.executor_id.value,
             data: message.data,
         };
-        // Messages to one agent stay in order, so this message cannot overtake a launch that waits for its commit.
+        // Messages to one agent stay in order, so this message cannot overtake a launch that waits
+        // for its commit.
         self.output.send_agent(
             link,
             master_to_agent::Message::ExecutorMessage(message),
@@ -267,8 +271,8 @@ impl Master {
     /// Forwards SHUTDOWN to the executor's agent. As in Mesos, it is not retried.
     pub(crate) fn shut_executor_down(&mut self, framework: &FrameworkId, call: &call::Shutdown) {
         let agent = self.agents.get(AgentId::from(&call.agent_id));
-        // Forward the call only for a known executor. Otherwise a framework could send a huge made-up executor id to
-        // any agent, and overflow the master's send queue to that agent.
+        // Forward the call only for a known executor. Otherwise a framework could send a huge
+        // made-up executor id to any agent, and overflow the master's send queue to that agent.
         let executor = (framework.clone(), ExecutorId::from(&call.executor_id));
         let agent = agent.filter(|agent| agent.executors().contains_key(&executor));
         let Some(link) = agent.and_then(|agent| agent.link()) else { return };

@@ -1,7 +1,8 @@
-//! The earlier statuses and the completed tasks that agents report to a new leader. The registry has neither.
+//! The earlier statuses and the completed tasks that agents report to a new leader. The registry
+//! has neither.
 //!
-//! A compromised agent can report any values. Its reports therefore get the size limits of launches and updates, and
-//! always carry the id of that agent.
+//! A compromised agent can report any values. Its reports therefore get the size limits of launches
+//! and updates, and always carry the id of that agent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,8 +24,9 @@ use crate::effect::ViewChange;
 use crate::frameworks::Frameworks;
 use crate::{size, validation};
 
-/// Returns the view of a task whose agent has reported its description and its `acknowledged` statuses. Unless the task
-/// has a newer status, also stores the last of them, for the answers to RECONCILE.
+/// Returns the view of a task whose agent has reported its description and its `acknowledged`
+/// statuses. Unless the task has a newer status, also stores the last of them, for the answers to
+/// RECONCILE.
 pub(crate) fn described_view(
     frameworks: &mut Frameworks,
     (framework, id): &(FrameworkId, TaskId),
@@ -48,7 +50,8 @@ pub(crate) fn described_view(
     Some(ViewChange::Task(v1::Task { statuses, ..view }))
 }
 
-/// Returns the changes that add an agent's completed tasks to the view, one for each framework. Skips invalid tasks.
+/// Returns the changes that add an agent's completed tasks to the view, one for each framework.
+/// Skips invalid tasks.
 pub(crate) fn completed_views(
     agent: &Agent,
     newest_first: Vec<CompletedTask>,

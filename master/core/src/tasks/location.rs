@@ -12,8 +12,8 @@ use crate::master::Master;
 #[derive(Debug, Clone, Copy)]
 pub struct TaskLocation<'a> {
     pub state: TaskState,
-    /// The last known state, if the task has probably failed with its machine or is unreachable. Always `None` unless
-    /// the framework has the capability AGENT_CONDITIONS.
+    /// The last known state, if the task has probably failed with its machine or is unreachable.
+    /// Always `None` unless the framework has the capability AGENT_CONDITIONS.
     pub doubted_state: Option<TaskState>,
     /// False after a failover, until the agent has reported the task's details.
     pub is_described: bool,

@@ -16,8 +16,8 @@ impl Master {
     /// Reconciles the listed tasks (explicit), or all known tasks if the list is empty (implicit).
     pub(crate) fn reconcile(&mut self, now: Now, id: &FrameworkId, call: &call::Reconcile) {
         if !call.tasks.is_empty() {
-            // If the call lists a known task several times, answer only once, because each answer copies the stored
-            // status.
+            // If the call lists a known task several times, answer only once, because each answer
+            // copies the stored status.
             let mut answered = BTreeSet::new();
             for requested in &call.tasks {
                 let task = &requested.task_id.value;
@@ -41,8 +41,8 @@ impl Master {
         }
     }
 
-    /// Reconciles one task. Sends nothing for an unknown task while an agent that may run it has yet to reregister
-    /// after a failover.
+    /// Reconciles one task. Sends nothing for an unknown task while an agent that may run it has
+    /// yet to reregister after a failover.
     pub(crate) fn reconcile_one(
         &mut self,
         now: Now,
@@ -94,14 +94,16 @@ impl Master {
         {
             status.unreachable_time = Some(time_info(since));
         }
-        // The task may be unknown because it was just removed, so wait until all log entries are committed. Otherwise
-        // the next leader could still have the task and report a different terminal state.
+        // The task may be unknown because it was just removed, so wait until all log entries are
+        // committed. Otherwise the next leader could still have the task and report a different
+        // terminal state.
         let after = self.output.last_position();
         self.send_status(id, status, after);
     }
 
-    /// Sends the latest state of a task, or returns `false` if the task is unknown. A new leader sends nothing until
-    /// the task's agent reports, because a guessed state could contradict earlier updates.
+    /// Sends the latest state of a task, or returns `false` if the task is unknown. A new leader
+    /// sends nothing until the task's agent reports, because a guessed state could contradict
+    /// earlier updates.
     fn send_latest_state(&mut self, now: Now, id: &FrameworkId, task: &TaskId) -> bool {
         let Some(framework) = self.frameworks.get(id) else { return false };
         let Some(task) = framework.tasks().get(task) else { return false };

@@ -11,10 +11,10 @@ use crate::master::Master;
 use crate::tasks::LaunchPosition;
 use crate::{size, validation};
 
-/// Returns the allocation role in resources that an agent reports, or `None` if the role is missing or invalid.
-/// Validation limits the role's length, because the allocator's memory for a role grows with the square of its nesting
-/// depth. A role in `roles`, the framework's own roles, is not validated, because it may date from a release that
-/// allowed longer names.
+/// Returns the allocation role in resources that an agent reports, or `None` if the role is missing
+/// or invalid. Validation limits the role's length, because the allocator's memory for a role grows
+/// with the square of its nesting depth. A role in `roles`, the framework's own roles, is not
+/// validated, because it may date from a release that allowed longer names.
 pub(crate) fn reported_role(
     resources: &[v1::Resource],
     roles: &BTreeSet<String>,
@@ -23,9 +23,10 @@ pub(crate) fn reported_role(
     (roles.contains(role) || validate_role(role).is_ok()).then(|| role.clone())
 }
 
-/// Parses the resources that an agent reports for a task or executor, and sets `role` as their allocation role. Omits
-/// each kind of resource that the agent's `total` lacks: an agent could invent many kinds, and summing them takes
-/// quadratic time. Returns no resources if the list is invalid or exceeds the size limits of a launch.
+/// Parses the resources that an agent reports for a task or executor, and sets `role` as their
+/// allocation role. Omits each kind of resource that the agent's `total` lacks: an agent could
+/// invent many kinds, and summing them takes quadratic time. Returns no resources if the list is
+/// invalid or exceeds the size limits of a launch.
 pub(crate) fn reported_resources(
     list: &[v1::Resource],
     total: &Resources,
@@ -44,15 +45,15 @@ pub(crate) fn reported_resources(
                 ..Resource::new(&resource.name, resource.value.clone())
             })
         }
-        // Keep the resource if the agent has any amount of it. The agent may have restarted with a smaller amount than
-        // its tasks use.
+        // Keep the resource if the agent has any amount of it. The agent may have restarted with a
+        // smaller amount than its tasks use.
         Value::Scalar(_) => {
             let value = Value::Scalar(Scalar::from_thousandths(1));
             total.contains_resource(resource)
                 || total.contains_resource(&Resource { value, ..resource.clone() })
         }
-        // Keep the task's ports even if the agent has restarted with other port ranges. They take little memory,
-        // because `size::registration` limits the number of reported ranges.
+        // Keep the task's ports even if the agent has restarted with other port ranges. They take
+        // little memory, because `size::registration` limits the number of reported ranges.
         Value::Ranges(_) => total.iter().any(|agent_resource| agent_resource.is_alike(resource)),
         Value::Set(_) => total.contains_resource(resource),
     };
@@ -60,9 +61,10 @@ pub(crate) fn reported_resources(
 }
 
 impl Master {
-    /// Returns the agent's resources that newly reported tasks and executors may use. Omits range resources, such as
-    /// ports, once the master stores too many ranges from this agent's earlier reports. Otherwise an agent could bypass
-    /// the limit on ranges per registration by registering repeatedly.
+    /// Returns the agent's resources that newly reported tasks and executors may use. Omits range
+    /// resources, such as ports, once the master stores too many ranges from this agent's earlier
+    /// reports. Otherwise an agent could bypass the limit on ranges per registration by registering
+    /// repeatedly.
     pub(crate) fn reportable_resources(&self, id: &AgentId) -> Resources {
         let Some(agent) = self.agents.get(id) else { return Resources::new() };
         let tasks = agent.tasks().iter().filter_map(|key| self.frameworks.task(&key.0, &key.1));
@@ -75,9 +77,9 @@ impl Master {
         agent.total().filter(|resource| !matches!(resource.value, Value::Ranges(_)))
     }
 
-    /// Returns the part of a task reported by an agent that the master may store, or `None` to ignore the task. If the
-    /// task does not fit into its principal's memory budget, a known task is reduced to its task and executor ids, and
-    /// an unknown task is ignored.
+    /// Returns the part of a task reported by an agent that the master may store, or `None` to
+    /// ignore the task. If the task does not fit into its principal's memory budget, a known task
+    /// is reduced to its task and executor ids, and an unknown task is ignored.
     pub(crate) fn storable_task(
         &self,
         framework_id: &FrameworkId,

@@ -40,14 +40,15 @@ pub(crate) fn time_info(unix_ns: i64) -> v1::TimeInfo {
     v1::TimeInfo { nanoseconds: unix_ns }
 }
 
-/// Returns the state in which a lost task is reported: `precise_state` to a PARTITION_AWARE framework, otherwise
-/// TASK_LOST.
+/// Returns the state in which a lost task is reported: `precise_state` to a PARTITION_AWARE
+/// framework, otherwise TASK_LOST.
 pub(crate) fn lost_or(partition_aware: bool, precise_state: TaskState) -> TaskState {
     if partition_aware { precise_state } else { TaskState::TaskLost }
 }
 
-/// Maximum size of a status that the master stores in full, for the API view (the copy of the state that serves reads)
-/// and for frameworks that resubscribe. The stored copy of a larger status is truncated.
+/// Maximum size of a status that the master stores in full, for the API view (the copy of the state
+/// that serves reads) and for frameworks that resubscribe. The stored copy of a larger status is
+/// truncated.
 pub const STATUS_BYTES_MAX: usize = 16 << 10;
 
 /// Truncates a large status to its essential fields and the start of its message.

@@ -43,8 +43,8 @@ impl Tasks {
         self.by_id.values().map(Box::as_ref)
     }
 
-    /// Returns the tasks with an update that the framework has not acknowledged. These updates are resent when the
-    /// framework resubscribes.
+    /// Returns the tasks with an update that the framework has not acknowledged. These updates are
+    /// resent when the framework resubscribes.
     pub(crate) fn unacknowledged(&self) -> impl Iterator<Item = &Task> {
         self.unacknowledged.iter().filter_map(|id| self.get(id))
     }

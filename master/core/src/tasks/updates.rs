@@ -1,4 +1,5 @@
-//! Forwarding of status updates from agents to frameworks, and of acknowledgements in the other direction.
+//! Forwarding of status updates from agents to frameworks, and of acknowledgements in the other
+//! direction.
 
 use std::sync::Arc;
 
@@ -17,14 +18,14 @@ use crate::master::Master;
 use crate::size;
 use crate::tasks::{LaunchPosition, STATUS_BYTES_MAX, truncated_status};
 
-/// Size up to which a stored status does not count against the principal's memory budget, so that ordinary updates need
-/// no budget check.
+/// Size up to which a stored status does not count against the principal's memory budget, so that
+/// ordinary updates need no budget check.
 pub(super) const UNCHARGED_STATUS_BYTES: usize = 1024;
 
 impl Master {
-    /// Handles a status update from an agent, and forwards it to the framework. The message also carries the task's
-    /// latest state, which can be newer than the status and decides whether the task still holds its resources. The
-    /// agent retries until it receives the acknowledgement.
+    /// Handles a status update from an agent, and forwards it to the framework. The message also
+    /// carries the task's latest state, which can be newer than the status and decides whether the
+    /// task still holds its resources. The agent retries until it receives the acknowledgement.
     pub(crate) fn status_update(
         &mut self,
         now: Now,
@@ -45,9 +46,9 @@ impl Master {
             self.acknowledge_unexpected(link, &framework, &id, status.uuid);
             return;
         };
-        // If the agent sent the update before it received this task's launch, the update is about an earlier task with
-        // the same id. Applying it could end the new task on the master only: the task would keep running on the agent
-        // while its resources are offered again.
+        // If the agent sent the update before it received this task's launch, the update is about
+        // an earlier task with the same id. Applying it could end the new task on the master only:
+        // the task would keep running on the agent while its resources are offered again.
         if update.last_launch.is_some_and(|last| task.launch > LaunchPosition::from(last)) {
             self.statistics.updates_invalid += 1;
             return;
@@ -63,7 +64,8 @@ impl Master {
             self.handle_repeated_update(now, link, &framework, status, latest);
             return self.manage_unattended(now, &framework);
         }
-        // The framework receives the full status. The master stores a truncated copy if it is large.
+        // The framework receives the full status. The master stores a truncated copy if it is
+        // large.
         let bytes = status_bytes(&status);
         let mut truncated = (bytes > STATUS_BYTES_MAX).then(|| truncated_status(&status));
         let bytes = truncated.as_ref().map_or(bytes, status_bytes);
@@ -96,9 +98,10 @@ impl Master {
         self.manage_unattended(now, &framework);
     }
 
-    /// Handles an update that the agent sent again. If the framework has acknowledged the update, the acknowledgement
-    /// is resent; otherwise the update is forwarded again. An overloaded master receives many retries, so this path
-    /// updates the API view (the copy of the state that serves reads) only if the state changed.
+    /// Handles an update that the agent sent again. If the framework has acknowledged the update,
+    /// the acknowledgement is resent; otherwise the update is forwarded again. An overloaded master
+    /// receives many retries, so this path updates the API view (the copy of the state that serves
+    /// reads) only if the state changed.
     fn handle_repeated_update(
         &mut self,
         now: Now,
@@ -122,8 +125,8 @@ impl Master {
         }
     }
 
-    /// Records the newest state of a task. As in Mesos, a terminal state releases the task's resources immediately,
-    /// before the framework acknowledges the update.
+    /// Records the newest state of a task. As in Mesos, a terminal state releases the task's
+    /// resources immediately, before the framework acknowledges the update.
     pub(crate) fn set_task_state(
         &mut self,
         now: Now,
@@ -138,7 +141,8 @@ impl Master {
             return;
         }
         task.state = state;
-        // Add the task to the API view (the copy of the state that serves reads) first if it is not there yet.
+        // Add the task to the API view (the copy of the state that serves reads) first if it is not
+        // there yet.
         let first_view = task.counted_state.is_none().then(|| ViewChange::Task(task.to_view(None)));
         task.count_as(&mut self.statistics, Some(state));
         if mezzo_types::is_terminal(state) {
@@ -152,9 +156,9 @@ impl Master {
         }
     }
 
-    /// Acknowledges, on the framework's behalf, an update that the master does not expect. Either the framework was
-    /// removed, or the framework has already acknowledged the update and that acknowledgement has not reached the
-    /// agent.
+    /// Acknowledges, on the framework's behalf, an update that the master does not expect. Either
+    /// the framework was removed, or the framework has already acknowledged the update and that
+    /// acknowledgement has not reached the agent.
     fn acknowledge_unexpected(
         &mut self,
         link: LinkId,
@@ -165,17 +169,18 @@ impl Master {
         let Some(uuid) = uuid else { return };
         let acknowledge =
             Acknowledge { framework_id: framework.to_string(), task_id: task.to_string(), uuid };
-        // Wait for all pending log entries: the agent must not drop the task before its removal from the registry is
-        // committed.
+        // Wait for all pending log entries: the agent must not drop the task before its removal
+        // from the registry is committed.
         let after = self.output.last_position();
         self.output.send_agent(link, master_to_agent::Message::Acknowledge(acknowledge), after);
     }
 
     /// Handles ACKNOWLEDGE, which must name the status update that awaits acknowledgement.
     ///
-    /// For a terminal update, the master first commits the task's removal from the registry, and only then forwards the
-    /// acknowledgement, which lets the agent forget the task. So an agent never forgets an ended task that the registry
-    /// still lists, and a new leader cannot mistake that task for a lost task.
+    /// For a terminal update, the master first commits the task's removal from the registry, and
+    /// only then forwards the acknowledgement, which lets the agent forget the task. So an agent
+    /// never forgets an ended task that the registry still lists, and a new leader cannot mistake
+    /// that task for a lost task.
     pub(crate) fn acknowledge(&mut self, framework: &FrameworkId, call: &call::Acknowledge) {
         let id = TaskId::from(&call.task_id);
         let agent_id = AgentId::from(&call.agent_id);

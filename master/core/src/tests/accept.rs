@@ -1,4 +1,5 @@
-//! Tests that an invalid ACCEPT produces the same task state and reason as in Mesos, and the expected error message.
+//! Tests that an invalid ACCEPT produces the same task state and reason as in Mesos, and the
+//! expected error message.
 
 use mezzo_proto::internal::v1::master_to_agent::Message as ToAgent;
 use mezzo_proto::storage::v1::command::Command as CommandKind;
@@ -48,8 +49,8 @@ fn launch_waits_for_commit_of_placement() {
     assert_eq!(rest.mem_mb().to_f64(), 960.0);
 }
 
-/// A task's resources must carry the right allocation role, because the agent gives the task access to that role's
-/// secrets.
+/// A task's resources must carry the right allocation role, because the agent gives the task access
+/// to that role's secrets.
 #[test]
 fn task_without_role_inherits_role_of_offer() {
     let mut cluster = Cluster::new();
@@ -97,8 +98,8 @@ fn infers_missing_health_check_type() {
     );
 }
 
-/// Sends an ACCEPT with the invalid offers or task that `make_invalid` returns. Checks that the task status
-/// has the same state and reason as in Mesos.
+/// Sends an ACCEPT with the invalid offers or task that `make_invalid` returns. Checks that the
+/// task status has the same state and reason as in Mesos.
 fn check(
     make_invalid: impl FnOnce(&mut Cluster, &v1::Offer) -> (Vec<v1::Offer>, v1::TaskInfo),
     state: TaskState,

@@ -146,8 +146,8 @@ fn full_disk_rejects_framework_updates() {
     update(&mut cluster).expect("accepted");
 }
 
-/// An agent of another cluster is rejected whichever raft term it reports. It is not told to shut down, because that
-/// would kill the other cluster's tasks.
+/// An agent of another cluster is rejected whichever raft term it reports. It is not told to shut
+/// down, because that would kill the other cluster's tasks.
 #[test]
 fn rejects_agent_of_another_cluster() {
     for (id, cluster_id, term) in

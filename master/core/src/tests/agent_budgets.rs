@@ -58,7 +58,8 @@ pub(super) fn register(
     }
 }
 
-/// Registers an agent, disconnects it immediately and advances the clock by a second. Returns the agent's id.
+/// Registers an agent, disconnects it immediately and advances the clock by a second. Returns the
+/// agent's id.
 fn register_and_disconnect(cluster: &mut Cluster, link: u64, principal: &str) -> String {
     let id = register(cluster, link, principal, None).expect("admitted");
     cluster.input(Input::LinkClosed { link: LinkId(link) });
@@ -95,8 +96,8 @@ fn forgets_idle_agents_of_a_principal_that_registers_too_many() {
     assert!(!forgotten.iter().any(|id| is_registered(&cluster, id)));
     assert!(kept.iter().all(|id| is_registered(&cluster, id)), "the most recent agents are kept");
 
-    // An agent that was removed to stay within the memory budget can reregister under its old id, even after a
-    // failover.
+    // An agent that was removed to stay within the memory budget can reregister under its old id,
+    // even after a failover.
     let mut cluster = cluster.fail_over();
     assert_eq!(register(&mut cluster, 500, "bob", Some(&idle[0])), Ok(idle[0].clone()));
 }
@@ -151,8 +152,8 @@ fn keeps_only_the_identity_of_unreachable_agents() {
     assert_eq!(info.attributes, large_agent_info().attributes);
 }
 
-/// Regression test: a small resource takes 50 times its encoded size in memory, so an agent with 1990 resources took
-/// 2.6 MB on each master.
+/// Regression test: a small resource takes 50 times its encoded size in memory, so an agent with
+/// 1990 resources took 2.6 MB on each master.
 #[test]
 fn budget_counts_memory_overhead_of_small_resources() {
     let tiny = resources("x:1").remove(0);
@@ -162,7 +163,8 @@ fn budget_counts_memory_overhead_of_small_resources() {
     assert!((2_000_000..3_000_000).contains(&bytes), "{bytes}");
 }
 
-/// All agents of a large cluster may belong to one principal, and may all be disconnected for a while.
+/// All agents of a large cluster may belong to one principal, and may all be disconnected for a
+/// while.
 #[test]
 fn budget_suffices_for_a_large_cluster() {
     let budget = *Cluster::new().master.agents.budget_bytes_max();
@@ -177,8 +179,8 @@ fn budget_suffices_for_a_large_cluster() {
     );
 }
 
-/// A compromised agent could report tasks with long lists of nearly empty elements. Such tasks are small when encoded,
-/// but take a hundred times more memory when decoded.
+/// A compromised agent could report tasks with long lists of nearly empty elements. Such tasks are
+/// small when encoded, but take a hundred times more memory when decoded.
 #[test]
 fn limits_decoded_size_of_reported_tasks() {
     let reported_task = |mebibytes: usize| {
@@ -186,8 +188,8 @@ fn limits_decoded_size_of_reported_tasks() {
         let volumes = vec![volume; (1 << 20) / size_of::<v1::Volume>()];
         let container = v1::ContainerInfo { volumes, ..v1::ContainerInfo::default() };
         let info = v1::TaskInfo { container: Some(container), ..v1::TaskInfo::default() };
-        // Concatenated protobuf messages decode as one message with all their list elements. So `mebibytes` copies
-        // decode to a task with that many MiB of volumes.
+        // Concatenated protobuf messages decode as one message with all their list elements. So
+        // `mebibytes` copies decode to a task with that many MiB of volumes.
         let task_info = info.encode_to_vec().repeat(mebibytes).into();
         mezzo_proto::internal::v1::AgentTask { task_info, ..Default::default() }
     };

@@ -9,7 +9,8 @@ use prost::Message;
 use super::cluster::{Cluster, framework_info, resources, task};
 use crate::LinkId;
 
-/// Registers the agent `c-S<number>` with the lists in `register`, and returns the master's messages.
+/// Registers the agent `c-S<number>` with the lists in `register`, and returns the master's
+/// messages.
 pub(super) fn report(cluster: &mut Cluster, number: u64, mut register: Register) -> Vec<ToAgent> {
     let info = register.agent_info.get_or_insert_default();
     info.id = Some(v1::AgentId { value: format!("c-S{number}") });
@@ -98,8 +99,9 @@ fn limits_memory_of_reported_tasks_and_executors() {
         let framework = cluster.master.frameworks.get(&id.value).expect("known");
         framework.tasks().iter().map(|task| task.bytes()).sum()
     };
-    // The first agent reports 50 small tasks, and then reports them again with 100 KB names. A second agent then
-    // reports new tasks with 200 KB names. The stored size must stay bounded each time.
+    // The first agent reports 50 small tasks, and then reports them again with 100 KB names. A
+    // second agent then reports new tasks with 200 KB names. The stored size must stay bounded each
+    // time.
     for name_bytes in [1, 100_000, 200_000] {
         let agent = u64::from(name_bytes == 200_000);
         report(&mut cluster, agent, Register { tasks: tasks(name_bytes), ..Register::default() });
@@ -169,7 +171,8 @@ fn charges_tasks_and_executors_for_deep_roles() {
     report(&mut cluster, 0, Register { tasks, ..Register::default() });
     assert!((1..20).contains(&cluster.registry.placements.len()));
 
-    // The agent registers again without the tasks. That frees the memory budget, which its executors then fill.
+    // The agent registers again without the tasks. That frees the memory budget, which its
+    // executors then fill.
     let executors = (0..50)
         .map(|number| executor(&id.value, &format!("e{number}"), deep_role_resources(number)));
     report(&mut cluster, 0, Register { executors: executors.collect(), ..Register::default() });

@@ -43,8 +43,8 @@ pub(super) fn reported_task(id: &v1::FrameworkId, agent: &str, state: TaskState)
     }
 }
 
-/// The registry has no task states, so answering RECONCILE before the agent returns could contradict updates from the
-/// previous leader.
+/// The registry has no task states, so answering RECONCILE before the agent returns could
+/// contradict updates from the previous leader.
 #[test]
 fn new_leader_defers_reconciliation_until_agent_returns() {
     let (mut cluster, _, id, link, agent) = with_task(true);
@@ -121,8 +121,9 @@ fn task_is_gone_after_host_reboot() {
     assert_eq!(statuses[0].message(), "the agent's host was restarted");
 }
 
-/// An agent remembers the sequence number of the last launch that it received, but a power loss can erase that number.
-/// After a reboot, the master must therefore not conclude that the task never reached the agent (TASK_DROPPED).
+/// An agent remembers the sequence number of the last launch that it received, but a power loss can
+/// erase that number. After a reboot, the master must therefore not conclude that the task never
+/// reached the agent (TASK_DROPPED).
 #[test]
 fn ignores_stale_launch_position_after_reboot() {
     let (mut cluster, stream, _, link, agent) = with_task(true);
@@ -138,8 +139,8 @@ fn a_silent_agent_becomes_unreachable_and_returns_with_its_tasks() {
     let (mut cluster, stream, id, link, agent) = with_task(true);
     cluster.update(link, &id, "t", TaskState::TaskRunning, 1);
     cluster.take_events(stream);
-    // The status update above counts as a sign of life for the first ping interval. The agent then misses five pings,
-    // and is marked unreachable.
+    // The status update above counts as a sign of life for the first ping interval. The agent then
+    // misses five pings, and is marked unreachable.
     cluster.advance(Duration::from_secs(88));
     assert!(cluster.take_statuses(stream).is_empty());
     cluster.advance(Duration::from_secs(1));

@@ -391,8 +391,9 @@ fn volume(role: &str, creator: &str) -> Resources {
     Resources::from_proto(&volumes).expect("valid")
 }
 
-/// The attack: a principal that is confined to `web/test` launches a task with a volume of `web`, and names itself as
-/// the volume's creator. The permission to create volumes must not give access to existing data.
+/// The attack: a principal that is confined to `web/test` launches a task with a volume of `web`,
+/// and names itself as the volume's creator. The permission to create volumes must not give access
+/// to existing data.
 #[test]
 fn volume_of_parent_role_needs_permission_for_that_role() {
     let acls = r#"{"permissive": false,
@@ -462,8 +463,8 @@ fn denied_destroy_reveals_neither_creator_nor_existence() {
         .expect("validation reports a missing volume of ann's role");
 }
 
-/// Authorization parses the executor's container once for each task of a group. That is slow for a huge group, so the
-/// size check must reject such a group first.
+/// Authorization parses the executor's container once for each task of a group. That is slow for a
+/// huge group, so the size check must reject such a group first.
 #[test]
 fn measures_a_task_group_before_authorizing_its_tasks() {
     let mut cluster = cluster();
@@ -515,7 +516,8 @@ fn reserved(resources: &Resources, role: &str) -> Resources {
     })
 }
 
-/// The attack: a RESERVE that changes nothing still writes to the replicated log and to the agent's disk.
+/// The attack: a RESERVE that changes nothing still writes to the replicated log and to the agent's
+/// disk.
 #[test]
 fn reserve_that_changes_nothing_needs_permission() {
     let resources = reserved(&Resources::parse("cpus:1", "*").expect("resources"), "web");
@@ -526,8 +528,8 @@ fn reserve_that_changes_nothing_needs_permission() {
     may_apply_operation(&acls(), Some("ann"), &operation, &total).expect("ann may reserve for web");
 }
 
-/// The attack: one RESERVE refines memory that is already reserved for `db`, and also reserves unreserved CPUs for
-/// `db`. The ACL check must notice the new reservation of the CPUs.
+/// The attack: one RESERVE refines memory that is already reserved for `db`, and also reserves
+/// unreserved CPUs for `db`. The ACL check must notice the new reservation of the CPUs.
 #[test]
 fn refinement_does_not_hide_reservation_for_parent_role() {
     let acls =

@@ -1,4 +1,5 @@
-//! Scheduler calls: caller checks, subscription, failover, decline, suppress, revive, kill and teardown.
+//! Scheduler calls: caller checks, subscription, failover, decline, suppress, revive, kill and
+//! teardown.
 
 use std::time::Duration;
 
@@ -322,7 +323,8 @@ fn teardown_removes_tasks_and_closes_stream() {
     assert!(cluster.registry.placements.is_empty());
 }
 
-/// Earlier releases did not limit the length of role names. A framework that already has a longer role may keep it.
+/// Earlier releases did not limit the length of role names. A framework that already has a longer
+/// role may keep it.
 #[test]
 fn frameworks_with_long_roles_can_come_back() {
     let mut cluster = Cluster::new();

@@ -1,5 +1,5 @@
-//! A test harness that drives a master with scripted agents and frameworks, and checks the invariants after every
-//! input.
+//! A test harness that drives a master with scripted agents and frameworks, and checks the
+//! invariants after every input.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -31,7 +31,8 @@ pub(crate) struct Cluster {
     pub(crate) registry: Registry,
     pub(crate) log: Vec<Command>,
     pub(crate) events: BTreeMap<StreamId, Vec<Event>>,
-    /// For each stream, the log position that must be committed before the stream's latest event is sent.
+    /// For each stream, the log position that must be committed before the stream's latest event is
+    /// sent.
     pub(crate) latest_after: BTreeMap<StreamId, Position>,
     pub(crate) closed_streams: Vec<StreamId>,
     pub(crate) to_agents: BTreeMap<LinkId, Vec<(ToAgent, Position)>>,
@@ -85,8 +86,8 @@ fn allocator() -> Box<HierarchicalAllocator> {
     }))
 }
 
-/// Formats a new leader's state as text, so that two masters can be compared. Omits timestamps that depend on when the
-/// state was loaded.
+/// Formats a new leader's state as text, so that two masters can be compared. Omits timestamps that
+/// depend on when the state was loaded.
 fn state_dump(master: &Master) -> String {
     let mut dump = String::new();
     let frameworks = master.frameworks.iter().map(|framework| (framework.id(), framework));
@@ -110,8 +111,9 @@ fn state_dump(master: &Master) -> String {
     dump += &format!("{:?}\n{:?}\n", master.agents.unreachable(), master.agents.gone());
     dump += &format!("{:?}\n{:?}\n{:?}\n", master.weights, master.quotas, master.operations);
     dump += &format!("{:?}\n{:?}\n{:?}", master.masters, master.ids, master.statistics());
-    // Include each role's quota consumption in the comparison. Even a new leader knows the consumption, because the
-    // tasks and reservations of agents that have not reregistered yet count towards the quota.
+    // Include each role's quota consumption in the comparison. Even a new leader knows the
+    // consumption, because the tasks and reservations of agents that have not reregistered yet
+    // count towards the quota.
     for role in master.quotas.by_role().keys() {
         let explanation = master.allocator.explain(&Subject::Role(role.clone()));
         dump += &format!("\n{:?}", explanation.map(|explanation| explanation.quotas));
@@ -174,7 +176,8 @@ impl Cluster {
         cluster
     }
 
-    /// Promotes the standby, and checks that its state equals that of a master recovered from the registry.
+    /// Promotes the standby, and checks that its state equals that of a master recovered from the
+    /// registry.
     pub(crate) fn fail_over(self) -> Self {
         let Self { config, registry, now, standby, .. } = self;
         let term = self.term + 1;
@@ -385,7 +388,8 @@ impl Cluster {
         )
     }
 
-    /// Registers an agent that reports `operations` as applied, and `total_resources` as its resources after them.
+    /// Registers an agent that reports `operations` as applied, and `total_resources` as its
+    /// resources after them.
     #[expect(clippy::too_many_arguments, reason = "what a registration consists of")]
     pub(crate) fn register_with(
         &mut self,
@@ -440,7 +444,8 @@ impl Cluster {
         self.events.remove(&stream).unwrap_or_default()
     }
 
-    /// Takes the first event of a stream, which is SUBSCRIBED or ERROR. Of the later events, only offers remain.
+    /// Takes the first event of a stream, which is SUBSCRIBED or ERROR. Of the later events, only
+    /// offers remain.
     pub(crate) fn take_subscription_result(&mut self, stream: StreamId) -> Event {
         let events = self.events.entry(stream).or_default();
         let first = events.remove(0);

@@ -1,4 +1,5 @@
-//! The DEMAND call, with scripted schedulers that state their waiting tasks and decline all other offers.
+//! The DEMAND call, with scripted schedulers that state their waiting tasks and decline all other
+//! offers.
 
 mod calls;
 mod guarantees;
@@ -110,7 +111,8 @@ impl World {
         index
     }
 
-    /// Adds a scheduler of the preemptible role `batch`, with the number and size of its tasks on each agent.
+    /// Adds a scheduler of the preemptible role `batch`, with the number and size of its tasks on
+    /// each agent.
     fn fill(&mut self, agents: &[(usize, &str)]) -> usize {
         self.set_quota("batch", "", true);
         let batch = self.scheduler("batch");

@@ -1,4 +1,5 @@
-//! Tests of removing agents permanently, pruning them from the registry, and reregistering them with changed settings.
+//! Tests of removing agents permanently, pruning them from the registry, and reregistering them
+//! with changed settings.
 
 use std::time::Duration;
 
@@ -157,8 +158,8 @@ fn prunes_oldest_agents_beyond_count_limit() {
     );
 }
 
-/// An agent that was pruned from the registry gets its tasks restored when it reregisters, even if the master has also
-/// lost their framework.
+/// An agent that was pruned from the registry gets its tasks restored when it reregisters, even if
+/// the master has also lost their framework.
 #[test]
 fn a_forgotten_agent_returns_with_its_tasks() {
     let (mut cluster, stream, id, link, agent) = with_task(true);
@@ -170,14 +171,15 @@ fn a_forgotten_agent_returns_with_its_tasks() {
     assert!(cluster.registry.placements.is_empty());
     let tasks = vec![reported_task(&id, &agent, TaskState::TaskRunning)];
     let (link, _) = cluster.register(Some(&agent), RESOURCES, LAST_LAUNCH, tasks.clone(), "boot-1");
-    // The agent's resources are offered right after it registers, so the events below include an offer.
+    // The agent's resources are offered right after it registers, so the events below include an
+    // offer.
     cluster.advance(Duration::from_secs(1));
     let events = cluster.take_events(stream);
     let status = &events.iter().find_map(|e| e.update.as_ref()).expect("UPDATE").status;
     assert_eq!(status.reason(), Reason::AgentReregistered);
     assert_eq!(cluster.registry.placements.len(), 1);
-    // The next launch must get a higher sequence number than the last launch that the agent reported, because an agent
-    // ignores numbers that it has already seen.
+    // The next launch must get a higher sequence number than the last launch that the agent
+    // reported, because an agent ignores numbers that it has already seen.
     let offer = events.into_iter().find_map(|e| e.offers).expect("OFFERS").offers.remove(0);
     cluster.launch(stream, &id, &[&offer], vec![task("u", &agent, "cpus:1")]);
     let messages = cluster.take_messages(link);
@@ -211,8 +213,8 @@ fn a_forgotten_agent_returns_with_its_tasks() {
     assert_eq!(free.cpus().to_f64(), 3.0, "the task's share is not offered");
 }
 
-/// An agent is pruned from the registry, and the framework reuses the id of that agent's task on another agent. When
-/// the first agent returns, the master must kill the older task.
+/// An agent is pruned from the registry, and the framework reuses the id of that agent's task on
+/// another agent. When the first agent returns, the master must kill the older task.
 #[test]
 fn kills_older_task_with_duplicate_id() {
     let (mut cluster, stream, id, link, agent) = with_task(true);

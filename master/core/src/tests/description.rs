@@ -78,8 +78,8 @@ fn new_leader_offers_agent_before_receiving_task_list() {
     assert_eq!(reconcile(&mut cluster, stream, &id)[1..], [TaskState::TaskFinished]);
 }
 
-/// The agent's task list can show that a task has ended before its terminal status update arrives. The task's resources
-/// are then offered without waiting for that update.
+/// The agent's task list can show that a task has ended before its terminal status update arrives.
+/// The task's resources are then offered without waiting for that update.
 #[test]
 fn terminal_tasks_in_list_release_resources() {
     let (cluster, _, id, _, agent) = with_task(true);
@@ -113,8 +113,9 @@ fn digest_mismatch_requests_task_list() {
         digest_registration(&id, &agent, &[]),
         digest_registration(&id, &agent, &["t", "u"]),
         Register { boot_id: "boot-2".to_owned(), ..good.clone() },
-        // The digest matches, but the agent claims that it never received a launch. Its task `t` then cannot be the
-        // task `t` that the master launched, so the master must ask for the task list.
+        // The digest matches, but the agent claims that it never received a launch. Its task `t`
+        // then cannot be the task `t` that the master launched, so the master must ask for the task
+        // list.
         Register { last_launch: Some(LaunchPosition::default()), ..good.clone() },
         unknown,
     ];

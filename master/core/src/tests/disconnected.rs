@@ -57,8 +57,8 @@ fn keeps_a_limited_number_of_disconnected_frameworks_per_principal() {
     }
     assert_eq!(cluster.master.frameworks.iter().count(), DISCONNECTED_MAX + 1);
 
-    // Once its only task has finished, the framework `busy` counts as idle and can be removed, even though it has not
-    // acknowledged the terminal update.
+    // Once its only task has finished, the framework `busy` counts as idle and can be removed, even
+    // though it has not acknowledged the terminal update.
     cluster.update(link, &busy, "t", v1::TaskState::TaskFinished, 1);
     subscribe_and_disconnect(&mut cluster, "bob");
     assert!(!is_known(&cluster, &busy) && is_known(&cluster, &next));

@@ -1,5 +1,5 @@
-//! Tests that the master sends a message only after the log entries that the message depends on are committed, even if
-//! another framework or agent caused those entries.
+//! Tests that the master sends a message only after the log entries that the message depends on are
+//! committed, even if another framework or agent caused those entries.
 
 use mezzo_proto::internal::v1::agent_to_master::Message as ToMaster;
 use mezzo_proto::internal::v1::master_to_agent::Message as ToAgent;
@@ -139,8 +139,8 @@ fn reconciliation_waits_for_commit_of_task_removal() {
     assert_eq!(cluster.latest_after[&stream], Position(cluster.log.len() as u64));
 }
 
-/// A terminal task stays in the registry until its update is acknowledged. A new leader can therefore see more tasks on
-/// an agent than its resources allow, until the agent reregisters.
+/// A terminal task stays in the registry until its update is acknowledged. A new leader can
+/// therefore see more tasks on an agent than its resources allow, until the agent reregisters.
 #[test]
 fn ended_tasks_in_registry_may_exceed_agent_total() {
     let mut cluster = Cluster::new();

@@ -63,8 +63,8 @@ fn orphan_tasks_are_removed_with_their_agent() {
     }
 }
 
-/// An agent can return with tasks of a framework that was removed while the agent was disconnected, or by a previous
-/// leader. Their resources must not be offered until the tasks have ended.
+/// An agent can return with tasks of a framework that was removed while the agent was disconnected,
+/// or by a previous leader. Their resources must not be offered until the tasks have ended.
 #[test]
 fn an_agent_that_returns_with_tasks_of_a_removed_framework_keeps_their_resources() {
     let RunningTask { mut cluster, link, agent, stream, id } = running_task();

@@ -223,8 +223,8 @@ fn tasks_of_one_executor_require_equal_executor_info() {
     assert!(world.launch(other).is_empty());
     let statuses = world.cluster.take_statuses(world.stream);
     assert!(statuses[0].message().contains("with a different ExecutorInfo"), "{statuses:?}");
-    // An `ExecutorInfo` still counts as the same if it differs only in setting `framework_id` or in the order of its
-    // resources.
+    // An `ExecutorInfo` still counts as the same if it differs only in setting `framework_id` or in
+    // the order of its resources.
     let mut same = world.task("v", "cpus:1");
     let executor_info = same.executor.as_mut().expect("set");
     executor_info.framework_id = Some(world.id.clone());
@@ -325,9 +325,9 @@ fn task_group_preserves_unknown_fields() {
     assert_eq!(info.executor.expect("added").executor_id.value, "e");
 }
 
-/// The master forwards each task to the agent as the original bytes from the ACCEPT call. It must pick the bytes of the
-/// task that it validated, even if the call has extra tasks in an operation that is not a launch, or in an ignored task
-/// group.
+/// The master forwards each task to the agent as the original bytes from the ACCEPT call. It must
+/// pick the bytes of the task that it validated, even if the call has extra tasks in an operation
+/// that is not a launch, or in an ignored task group.
 #[test]
 fn launch_sends_raw_bytes_of_validated_task() {
     let mut world = World::new();

@@ -133,8 +133,8 @@ fn role_leaves_a_share_of_the_budget_for_the_other_roles_of_its_framework() {
     assert_eq!(refusals("bank", &["i"]), [""; 0]);
 }
 
-/// After the registry was lost, a reregistering agent can report frameworks that the master does not know. The master
-/// rejects the agent if these frameworks exceed the memory budget.
+/// After the registry was lost, a reregistering agent can report frameworks that the master does
+/// not know. The master rejects the agent if these frameworks exceed the memory budget.
 #[test]
 fn refuses_agents_whose_unknown_frameworks_exceed_budget() {
     let mut cluster = Cluster::new();
@@ -173,8 +173,8 @@ fn refuses_agents_whose_unknown_frameworks_exceed_budget() {
     assert!(register(200, 0), "an agent without such frameworks");
 }
 
-/// The default memory budget of a principal must hold 10,000 frameworks and 500,000 tasks. Such numbers are realistic,
-/// because Jenkins and Spark create many frameworks.
+/// The default memory budget of a principal must hold 10,000 frameworks and 500,000 tasks. Such
+/// numbers are realistic, because Jenkins and Spark create many frameworks.
 #[test]
 fn budget_suffices_for_a_large_cluster() {
     let budget = *Cluster::new().master.frameworks.budget_bytes_max();
@@ -183,8 +183,8 @@ fn budget_suffices_for_a_large_cluster() {
     assert!(10_000 * framework_bytes + 500_000 * 1024 <= budget, "a large cluster fits the budget");
 }
 
-/// An empty label takes only 4 bytes when encoded. A framework with 15,000 empty labels used 1.6 MB of memory on each
-/// master.
+/// An empty label takes only 4 bytes when encoded. A framework with 15,000 empty labels used 1.6 MB
+/// of memory on each master.
 #[test]
 fn budget_counts_memory_overhead_of_empty_labels() {
     let labels = Some(v1::Labels { labels: vec![v1::Label::default(); 15_000] });

@@ -60,7 +60,8 @@ impl Fixture {
         fixture
     }
 
-    /// Advances the time until all decline filters have expired, and returns the next offer's resources.
+    /// Advances the time until all decline filters have expired, and returns the next offer's
+    /// resources.
     fn next_offer(&mut self) -> Resources {
         self.cluster.advance(Duration::from_secs(6));
         self.take_events();
@@ -293,8 +294,9 @@ fn operation_results_bypass_decline_filter() {
     fixture.cluster.advance(Duration::from_millis(200));
     let offers = fixture.cluster.take_offers(fixture.stream);
     let offered = Resources::from_proto(&offers[0].resources).expect("valid").unallocated();
-    // The ACCEPT implicitly declined its unused resources. They are offered again at once, because the new offer also
-    // has the reservation, and a decline filter blocks only offers that add nothing to the declined resources.
+    // The ACCEPT implicitly declined its unused resources. They are offered again at once, because
+    // the new offer also has the reservation, and a decline filter blocks only offers that add
+    // nothing to the declined resources.
     assert_eq!(offered.to_string(), "cpus:2; cpus(dynamic web):2; disk:1000; mem:1024");
 }
 
@@ -481,8 +483,8 @@ fn failed_operation_rolls_back_agent_total() {
     assert_eq!(statuses[0].state(), failed);
     let dropped = OperationState::OperationDropped;
     fixture.cluster.operation_update(fixture.link, &sent[1].operation_uuid, dropped, 2);
-    // The task was launched on a reservation that failed. The resources that the task holds are offered again only
-    // after the agent reports that the task has ended.
+    // The task was launched on a reservation that failed. The resources that the task holds are
+    // offered again only after the agent reports that the task has ended.
     fixture.cluster.update(fixture.link, &fixture.id.clone(), "t", TaskState::TaskDropped, 3);
     let offer = fixture.next_offer();
     assert_eq!(offer.to_string(), "cpus:4; disk:1000; mem:1024");
@@ -701,8 +703,8 @@ fn operation_round_trips_through_protobuf() {
     assert_eq!(ResourceOperation::from_proto(&operation.to_proto()), Ok(operation));
 }
 
-/// Regression test: one ACCEPT with 700 operations, on an agent with 1,900 reservations, kept the master busy for 15
-/// seconds.
+/// Regression test: one ACCEPT with 700 operations, on an agent with 1,900 reservations, kept the
+/// master busy for 15 seconds.
 #[test]
 fn limits_operations_per_accept_on_agent_with_many_volumes() {
     let mut fixture = Fixture::new();

@@ -1,4 +1,5 @@
-//! Operator commands: validation, commit before the reply, effects, and persistence across failover.
+//! Operator commands: validation, commit before the reply, effects, and persistence across
+//! failover.
 
 use std::time::Duration;
 
@@ -182,8 +183,9 @@ fn quota_limit_applies_across_failover() {
     cluster.update(link, &id, "ended", TaskState::TaskFinished, 1);
     cluster.acknowledge(stream, &id, &agent, "ended", 1);
 
-    // After the failover, the old agent does not reregister. The new leader must still count that agent's tasks towards
-    // the quota, using the registry, and offer only the rest of the quota on a new agent.
+    // After the failover, the old agent does not reregister. The new leader must still count that
+    // agent's tasks towards the quota, using the registry, and offer only the rest of the quota on
+    // a new agent.
     let mut cluster = cluster.fail_over();
     let info = v1::FrameworkInfo { id: Some(id), ..in_role("eng/web") };
     let (stream, _) = cluster.framework(info);
@@ -369,7 +371,8 @@ fn a_drained_agent_ends_its_tasks_and_is_offered_again_when_reactivated() {
     assert_refused(&mut cluster, drain("nobody", false), "Unknown agent");
 }
 
-/// A framework that never acknowledges updates must not keep an agent from being drained or reactivated.
+/// A framework that never acknowledges updates must not keep an agent from being drained or
+/// reactivated.
 #[test]
 fn a_drain_ends_without_the_acknowledgement_of_final_updates() {
     let mut cluster = Cluster::new();
@@ -545,8 +548,8 @@ fn scheduled_maintenance_sends_inverse_offers() {
     let answers = cluster.master.inverse_offers.answers_for(&(&machine("host")).into());
     assert_eq!(answers.len(), 1);
     assert_eq!(answers[0].framework_id, id);
-    // The framework still holds an offer of the agent, so it gets another inverse offer, but only after its 30 s filter
-    // has expired.
+    // The framework still holds an offer of the agent, so it gets another inverse offer, but only
+    // after its 30 s filter has expired.
     cluster.advance(Duration::from_secs(29));
     assert!(!take_event_types(&mut cluster, stream).contains(&"INVERSE_OFFERS"));
     cluster.advance(Duration::from_secs(2));
@@ -710,7 +713,8 @@ fn forwards_framework_updates_to_agents() {
     assert_eq!(message.framework_info.as_ref(), Some(&info));
     assert_eq!(*after, Position(cluster.log.len() as u64));
     assert!(cluster.take_messages(idle).is_empty(), "the agent has no tasks of the framework");
-    // A reregistering agent gets `UpdateFramework` only if the `FrameworkInfo` that it reports is outdated.
+    // A reregistering agent gets `UpdateFramework` only if the `FrameworkInfo` that it reports is
+    // outdated.
     cluster.input(Input::LinkClosed { link });
     for (reported, expected_updates) in [(&framework_info(true), 1), (&info, 0)] {
         let reported = v1::FrameworkInfo { id: Some(id.clone()), ..reported.clone() };

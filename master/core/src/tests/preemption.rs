@@ -19,7 +19,8 @@ use crate::{LinkId, OperatorCommand, StreamId};
 
 const STEP: Duration = Duration::from_millis(20);
 
-/// Agents with four CPUs, which the role `batch` has filled with the one-CPU tasks `AGENT.0` to `AGENT.3`.
+/// Agents with four CPUs, which the role `batch` has filled with the one-CPU tasks `AGENT.0` to
+/// `AGENT.3`.
 struct Fixture {
     cluster: Cluster,
     links: Vec<LinkId>,
@@ -68,7 +69,8 @@ impl Fixture {
         }
     }
 
-    /// Lets a framework launch a task on each whole offer for `duration`. Returns the number of launches.
+    /// Lets a framework launch a task on each whole offer for `duration`. Returns the number of
+    /// launches.
     fn run(&mut self, (stream, id): &(StreamId, v1::FrameworkId), duration: Duration) -> usize {
         let (end, mut launches) = (self.cluster.now.plus(duration), 0);
         while !self.cluster.now.reached(end) {

@@ -136,9 +136,9 @@ fn register(
     }
 }
 
-/// A framework may subscribe with an id that the master does not know, for example after a restore from a backup. The
-/// master must then never issue that id to another framework. An id far ahead of the id counter is rejected, so that a
-/// framework cannot exhaust the counter.
+/// A framework may subscribe with an id that the master does not know, for example after a restore
+/// from a backup. The master must then never issue that id to another framework. An id far ahead of
+/// the id counter is rejected, so that a framework cannot exhaust the counter.
 #[test]
 fn framework_ids_are_never_reissued() {
     let mut cluster = Cluster::new();
@@ -158,8 +158,9 @@ fn framework_ids_are_never_reissued() {
     assert!(far_ahead.expect_err("the id was never issued").contains("never issued"));
 }
 
-/// A cluster that was restored from a backup does not know the agent ids that were issued after the backup. Once an
-/// agent registers with such an id, the master must not issue that id to another agent.
+/// A cluster that was restored from a backup does not know the agent ids that were issued after the
+/// backup. Once an agent registers with such an id, the master must not issue that id to another
+/// agent.
 #[test]
 fn agent_ids_are_never_reissued() {
     let mut cluster = Cluster::new();
@@ -178,7 +179,8 @@ fn agent_ids_are_never_reissued() {
     assert_eq!(register(&mut cluster, 6, None, None), Ok("c-S10".to_owned()));
 }
 
-/// If another principal could reregister the agent, it would get the agent's tasks and their secrets.
+/// If another principal could reregister the agent, it would get the agent's tasks and their
+/// secrets.
 #[test]
 fn rejects_agent_reregistration_by_other_principal() {
     let mut cluster = Cluster::new();
@@ -196,8 +198,8 @@ fn rejects_agent_reregistration_by_other_principal() {
         );
         cluster = cluster.fail_over();
     }
-    // Another principal may take over an agent, but only after an operator has deactivated the agent and it has
-    // disconnected.
+    // Another principal may take over an agent, but only after an operator has deactivated the
+    // agent and it has disconnected.
     assert_eq!(register(&mut cluster, 50, Some("agent-1"), Some(&id)), Ok(id.clone()));
     run_command(&mut cluster, OperatorCommand::Deactivate(id.as_str().into())).expect("accepted");
     register(&mut cluster, 51, Some("agent-2"), Some(&id))
@@ -233,7 +235,8 @@ fn ignores_frameworks_and_tasks_reported_by_new_agent() {
     assert!(cluster.registry.frameworks.is_empty(), "no framework has subscribed");
 }
 
-/// Regression test: a registration of 20,000 tasks with scattered ports blocked the master for 40 seconds.
+/// Regression test: a registration of 20,000 tasks with scattered ports blocked the master for 40
+/// seconds.
 #[test]
 fn rejects_registration_with_too_many_port_ranges() {
     let mut cluster = Cluster::new();
@@ -262,8 +265,8 @@ fn rejects_registration_with_too_many_port_ranges() {
     );
 }
 
-/// Regression test: an agent's registration listed 900 unknown frameworks with a thousand roles each, and kept the
-/// master busy for 15 seconds.
+/// Regression test: an agent's registration listed 900 unknown frameworks with a thousand roles
+/// each, and kept the master busy for 15 seconds.
 #[test]
 fn rejects_registration_with_too_many_unknown_roles() {
     let mut cluster = Cluster::new();
@@ -297,8 +300,8 @@ fn rejects_registration_with_too_many_unknown_roles() {
     assert!(matches!(register(20), ToAgent::Registered(_)));
 }
 
-/// Regression test: a framework id with the number `u64::MAX` overflowed the framework counter and crashed every master
-/// at the next subscription.
+/// Regression test: a framework id with the number `u64::MAX` overflowed the framework counter and
+/// crashed every master at the next subscription.
 #[test]
 fn forged_framework_id_does_not_exhaust_counter() {
     let mut cluster = Cluster::new();
@@ -308,8 +311,8 @@ fn forged_framework_id_does_not_exhaust_counter() {
     cluster.register_with_frameworks(&agent, "cpus:4;mem:1024", vec![invented]);
     assert_eq!(cluster.framework(framework_info(true)).1.value, "c-0000");
 
-    // Simulate a cluster of an earlier release, in which a forged framework id has already pushed the id counter to its
-    // maximum. New frameworks must still get distinct ids.
+    // Simulate a cluster of an earlier release, in which a forged framework id has already pushed
+    // the id counter to its maximum. New frameworks must still get distinct ids.
     cluster.master.ids.counters().next_framework = u64::MAX;
     let ids = [(); 2].map(|()| cluster.framework(framework_info(true)).1.value);
     assert!(ids[0] != ids[1] && ids[0].len() < 20, "{ids:?}");

@@ -59,8 +59,8 @@ enum Step {
     Pong {
         agent: usize,
     },
-    /// Reregisters an agent. If `tasks` is true, the agent reports the tasks that the registry lists for it; otherwise
-    /// it reports no tasks.
+    /// Reregisters an agent. If `tasks` is true, the agent reports the tasks that the registry
+    /// lists for it; otherwise it reports no tasks.
     Reregister {
         agent: usize,
         tasks: bool,
@@ -138,7 +138,8 @@ fn for_executor(info: mezzo_proto::v1::TaskInfo) -> mezzo_proto::v1::TaskInfo {
     mezzo_proto::v1::TaskInfo { command: None, executor: Some(executor), ..info }
 }
 
-/// Builds the entry with which an agent would report the task in `placement` (a registry record) as running.
+/// Builds the entry with which an agent would report the task in `placement` (a registry record) as
+/// running.
 fn running_agent_task(placement: &Placement) -> AgentTask {
     let info = task(&placement.task_id, &placement.agent_id, "cpus:1");
     let info = mezzo_proto::v1::TaskInfo { resources: placement.resources.clone(), ..info };
@@ -205,7 +206,8 @@ fn run_steps(steps: &[Step]) -> String {
         config.registry_max_agent_count = 1;
         config.registry_max_agent_age = Duration::from_secs(3600);
     });
-    // Number of CPUs of each agent, tracked so that an agent never reregisters with fewer CPUs than before.
+    // Number of CPUs of each agent, tracked so that an agent never reregisters with fewer CPUs than
+    // before.
     let mut agent_cpus = [8u8; 4];
     let mut frameworks: Vec<(StreamId, mezzo_proto::v1::FrameworkId)> = Vec::new();
     let mut agents: Vec<(LinkId, String)> = Vec::new();
@@ -229,8 +231,8 @@ fn run_steps(steps: &[Step]) -> String {
                     format!("t{}", launched % 12)
                 });
                 let agent = offer.agent_id.value.clone();
-                // To cover both kinds of tasks, use a custom executor if `cpus` is a multiple of three, and a command
-                // task otherwise.
+                // To cover both kinds of tasks, use a custom executor if `cpus` is a multiple of
+                // three, and a command task otherwise.
                 let tasks = names.map(|n| {
                     let info = task(&n, &agent, &format!("cpus:{cpus}"));
                     match cpus % 3 {

@@ -9,7 +9,8 @@ use mezzo_proto::v1;
 use super::cluster::Cluster;
 use crate::{Input, LinkId};
 
-/// Differences between the old and the new agent. By default, both have the same address and principal.
+/// Differences between the old and the new agent. By default, both have the same address and
+/// principal.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Fact {
     NamesOldId,

@@ -1,4 +1,5 @@
-//! Tests of a task's status updates that arrive after the master has launched a new task with the same id.
+//! Tests of a task's status updates that arrive after the master has launched a new task with the
+//! same id.
 
 use std::time::Duration;
 

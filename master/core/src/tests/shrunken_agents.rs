@@ -18,7 +18,8 @@ fn new_offers(cluster: &mut Cluster, stream: StreamId) -> Resources {
     offers.map(|offer| Resources::from_proto(&offer.resources).unwrap().unallocated()).sum()
 }
 
-/// Checks the return of an agent whose task holds one CPU. `meanwhile` runs while the agent is disconnected.
+/// Checks the return of an agent whose task holds one CPU. `meanwhile` runs while the agent is
+/// disconnected.
 fn check_return(meanwhile: fn(Cluster) -> Cluster) {
     for (total, cpus) in [("cpus:0.5;mem:2048", 0.5), ("mem:2048", 0.0)] {
         let (mut cluster, _, id, link, agent) = with_task(true);

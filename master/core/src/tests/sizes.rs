@@ -73,7 +73,8 @@ fn refuses_oversized_operator_commands() {
     }
     assert_eq!(cluster.log.len(), log_len, "nothing is written to the log");
 
-    // A maintenance schedule for 30,000 machines is accepted, and its log entry does not exceed the estimated size.
+    // A maintenance schedule for 30,000 machines is accepted, and its log entry does not exceed the
+    // estimated size.
     let name = |n: u32| format!("ip-10-0-{n}.us-west-2.compute.internal");
     let machine =
         |n: u32| v1::MachineId { hostname: Some(name(n)), ip: Some("10.10.10.10".into()) };
@@ -91,8 +92,8 @@ fn refuses_oversized_operator_commands() {
     );
 }
 
-/// Regression test: a schedule became too large when its hostnames were converted to lowercase. The master applied the
-/// schedule in memory, but could not write it to the log.
+/// Regression test: a schedule became too large when its hostnames were converted to lowercase. The
+/// master applied the schedule in memory, but could not write it to the log.
 #[test]
 fn refuses_schedule_that_is_too_large_in_lowercase() {
     // In UTF-8, `İ` takes two bytes, but its lowercase form takes three.
@@ -183,7 +184,8 @@ fn refuses_reservations_that_make_the_record_of_an_agent_too_large() {
     };
     let refused = cluster.operate(&agent, reserve(0, HUGE)).expect_err("too large");
     assert!(refused.to_string().contains("the agent's resources"), "{refused}");
-    // The size limit applies to the sum of the agent's reservations, so only four reservations of 500 KB fit.
+    // The size limit applies to the sum of the agent's reservations, so only four reservations of
+    // 500 KB fit.
     let accepted = (1..10).take_while(|n| cluster.operate(&agent, reserve(*n, 500_000)).is_ok());
     assert_eq!(accepted.count(), 4);
     // A single role cannot use up the agent's whole limit.
@@ -246,8 +248,8 @@ fn refuses_too_many_reservations() {
     assert!(refused.to_string().contains("would have 2002 reservations"), "{refused}");
 }
 
-/// The number and length of agent attributes are limited, because offer constraints match regular expressions against
-/// them.
+/// The number and length of agent attributes are limited, because offer constraints match regular
+/// expressions against them.
 #[test]
 fn refuses_agents_with_long_or_many_attributes() {
     let text = |bytes: usize| v1::Attribute {

@@ -111,12 +111,12 @@ fn terminal_status_is_counted_once_with_its_reason() {
     wrong.command = None;
     cluster.launch(stream, &id, &[&offers[0]], vec![lost, done, wrong]);
     for _ in 0..2 {
-        // The agent sends the same update twice, and it must be counted once. It has no reason, so it appears only in
-        // the counters by task state.
+        // The agent sends the same update twice, and it must be counted once. It has no reason, so
+        // it appears only in the counters by task state.
         cluster.update(link, &id, "done", TaskState::TaskFinished, 1);
     }
-    // Unregistering the agent removes both tasks. Only one counts as lost, because the end of task `done` was already
-    // counted.
+    // Unregistering the agent removes both tasks. Only one counts as lost, because the end of task
+    // `done` was already counted.
     cluster.send_from_agent(link, ToMaster::Unregister(Unregister {}));
 
     let statistics = cluster.master.statistics();

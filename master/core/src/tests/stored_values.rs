@@ -1,5 +1,5 @@
-//! Tests of limits on large stored values, such as task statuses and a `FrameworkInfo`. Without the limits, a small
-//! request could make the master copy or parse such a value many times.
+//! Tests of limits on large stored values, such as task statuses and a `FrameworkInfo`. Without the
+//! limits, a small request could make the master copy or parse such a value many times.
 
 use std::time::Duration;
 
@@ -10,7 +10,8 @@ use mezzo_proto::{memory_of, v1};
 
 use super::cluster::{Cluster, RunningTask, framework_info, resources, running_task, task};
 
-/// Launches 20 tasks, reports `status` for each task, and returns the memory of the stored statuses.
+/// Launches 20 tasks, reports `status` for each task, and returns the memory of the stored
+/// statuses.
 fn stored_bytes(budget: usize, status: &v1::TaskStatus) -> usize {
     let mut cluster = Cluster::new();
     *cluster.master.frameworks.budget_bytes_max() = budget;

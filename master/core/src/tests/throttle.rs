@@ -24,7 +24,8 @@ fn framework(cluster: &mut Cluster, principal: Option<&str>) -> (StreamId, v1::F
     cluster.framework(v1::FrameworkInfo { principal, ..framework_info(true) })
 }
 
-/// Sends a call that has no side effects. Its reply is stored in `cluster.replies` under the id `request`.
+/// Sends a call that has no side effects. Its reply is stored in `cluster.replies` under the id
+/// `request`.
 fn send(cluster: &mut Cluster, caller: &(StreamId, v1::FrameworkId), request: u64) {
     send_with(cluster, caller, request, 0);
 }
@@ -144,8 +145,8 @@ fn calls_beyond_the_capacity_are_dropped_with_an_error_event() {
     assert_eq!(cluster.replies.get(&RequestId(2)), Some(&Ok(Answer::Accepted)));
 }
 
-/// Regression test: 350 large calls waited for hours in a rate limit's queue, and used up the memory budget that all
-/// API requests share.
+/// Regression test: 350 large calls waited for hours in a rate limit's queue, and used up the
+/// memory budget that all API requests share.
 #[test]
 fn memory_of_queued_calls_is_limited() {
     let mut cluster = cluster(&[("slow", Some((1.0, None)))], None);

@@ -8,8 +8,8 @@ use mezzo_types::UNATTENDED;
 use super::cluster::{RunningTask, framework_info, running_task};
 use crate::Input;
 
-/// Regression test: the terminal status update of an unattended framework's task was never acknowledged, so the task's
-/// agent could not be drained.
+/// Regression test: the terminal status update of an unattended framework's task was never
+/// acknowledged, so the task's agent could not be drained.
 #[test]
 fn master_acknowledges_updates_of_unattended_framework() {
     let RunningTask { mut cluster, stream, id, link, .. } = running_task();

@@ -1,4 +1,5 @@
-//! Timeouts and rate limits for silent or disconnected agents, and for frameworks after a master failover.
+//! Timeouts and rate limits for silent or disconnected agents, and for frameworks after a master
+//! failover.
 
 use std::time::Duration;
 
@@ -165,8 +166,8 @@ fn unreachable_agent_is_not_offered() {
     let (other, _) = fixture.cluster.framework(framework_info(true));
     fixture.cluster.advance(secs(60));
     assert!(fixture.cluster.take_events(other).iter().all(|event| event.offers.is_none()));
-    // The agent's resources are offered again as soon as it reregisters. Collect the offers to both frameworks, and
-    // ignore other events.
+    // The agent's resources are offered again as soon as it reregisters. Collect the offers to both
+    // frameworks, and ignore other events.
     let tasks = vec![reported_task(&fixture.id, &fixture.agent, TaskState::TaskRunning)];
     fixture.cluster.register(Some(&fixture.agent), RESOURCES, LAST_LAUNCH, tasks, "boot-1");
     fixture.cluster.advance(secs(1));
@@ -260,9 +261,9 @@ fn late_pong_cancels_queued_removal() {
     let mut fixture = fixture(true, limit_removal_rate);
     let (first, _) = fixture.cluster.agent(RESOURCES);
     fixture.cluster.input(Input::LinkClosed { link: first });
-    // The agent on the connection `first` is marked unreachable at 600 s, which uses up the rate limit for
-    // marking agents unreachable. The fixture's agent answers pings until then and falls silent afterwards,
-    // so the rate limit delays marking it unreachable.
+    // The agent on the connection `first` is marked unreachable at 600 s, which uses up the rate
+    // limit for marking agents unreachable. The fixture's agent answers pings until then and falls
+    // silent afterwards, so the rate limit delays marking it unreachable.
     for _ in 0..40 {
         fixture.cluster.advance(secs(15));
         fixture.pong();
@@ -315,8 +316,8 @@ fn agents_get_reregister_timeout_after_failover() {
     assert_eq!(statuses[0].reason(), Reason::AgentReregistered);
 }
 
-/// After a master failover, a framework may resubscribe within its failover timeout (here 60 s) or within the agents'
-/// reregister timeout, whichever is longer.
+/// After a master failover, a framework may resubscribe within its failover timeout (here 60 s) or
+/// within the agents' reregister timeout, whichever is longer.
 #[test]
 fn frameworks_get_at_least_reregister_timeout_after_failover() {
     for (reregister_secs, failover_secs) in [(600, 600), (30, 60)] {

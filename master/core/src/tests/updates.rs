@@ -1,5 +1,5 @@
-//! Tests of task reconciliation and of status updates, which must be forwarded in order and kept until they are
-//! acknowledged.
+//! Tests of task reconciliation and of status updates, which must be forwarded in order and kept
+//! until they are acknowledged.
 
 use std::time::Duration;
 
@@ -171,8 +171,8 @@ fn reconciliation_follows_mesos_rules() {
     assert_eq!(reconcile(&mut cluster, "no", Some(&agent)), Some(TaskState::TaskGone));
     assert_eq!(reconcile(&mut cluster, "no", Some("never")), Some(TaskState::TaskUnknown));
     assert_eq!(reconcile(&mut cluster, "no", None), Some(TaskState::TaskUnknown));
-    // While the agent is disconnected, the master still knows which tasks it has, so reconciliation gives the same
-    // answers.
+    // While the agent is disconnected, the master still knows which tasks it has, so reconciliation
+    // gives the same answers.
     cluster.input(Input::LinkClosed { link });
     cluster.take_events(stream);
     assert_eq!(reconcile(&mut cluster, "no", Some(&agent)), Some(TaskState::TaskGone));
@@ -233,8 +233,8 @@ fn a_large_update_reaches_the_framework_but_is_not_kept() {
     let task = framework.tasks().get("t").expect("known");
     assert!(task.last_status.as_ref().is_some_and(|status| status.message().len() == 4096));
 
-    // The master stored only a truncated copy of the update, so it does not resend the update when the framework
-    // resubscribes. The framework gets the full update when the agent retries it.
+    // The master stored only a truncated copy of the update, so it does not resend the update when
+    // the framework resubscribes. The framework gets the full update when the agent retries it.
     let stream = cluster.subscribe(v1::FrameworkInfo { id: Some(id), ..framework_info(true) });
     assert!(cluster.take_statuses(stream).is_empty());
     cluster.send_from_agent(link, ToMaster::StatusUpdate(Box::new(update)));

@@ -1,5 +1,5 @@
-//! Validation of task checks and health checks: Mesos' rules (`src/common/validation.cpp`), plus checks of ports,
-//! durations and environments.
+//! Validation of task checks and health checks: Mesos' rules (`src/common/validation.cpp`), plus
+//! checks of ports, durations and environments.
 
 use mezzo_proto::v1;
 use prost::Message;
@@ -7,14 +7,15 @@ use v1::environment::variable::Type as VariableType;
 
 use crate::refusal::{Refusal, invalid};
 
-/// Maximum size of a check's command. The agent's event loop and the launcher, which serve all tasks, copy every
-/// argument for each probe, up to ten times per second.
+/// Maximum size of a check's command. The agent's event loop and the launcher, which serve all
+/// tasks, copy every argument for each probe, up to ten times per second.
 const COMMAND_BYTES_MAX: usize = 64 << 10;
 
 /// Maximum length of `lifecycle.health_checks`. The agent has a timer for each.
 const FURTHER_HEALTH_CHECKS_MAX: usize = 7;
 
-/// Validates a task's `health_check`, `check` and `lifecycle`. The error begins with the field name.
+/// Validates a task's `health_check`, `check` and `lifecycle`. The error begins with the field
+/// name.
 pub(super) fn of_task(task: &v1::TaskInfo) -> Result<(), Refusal> {
     if let Some(check) = &task.health_check {
         validate_health_check("health_check", check)?;

@@ -14,8 +14,8 @@ pub(super) enum Nesting {
     InPod,
 }
 
-/// Validates the command, the container and the user. `subject` names the task or executor in errors.
-/// Returns the container's network, whose host ports the caller must check.
+/// Validates the command, the container and the user. `subject` names the task or executor in
+/// errors. Returns the container's network, whose host ports the caller must check.
 pub(super) fn check(
     subject: &str,
     command: &v1::CommandInfo,
@@ -50,7 +50,8 @@ fn check_command(subject: &str, command: &v1::CommandInfo, has_image: bool) -> R
              shell command to run"
         ));
     }
-    // The command may be omitted if there is an image, because the image can define a default command.
+    // The command may be omitted if there is an image, because the image can define a default
+    // command.
     if command.value.is_none() && !has_image {
         return Err(invalid!(
             "{subject} has no 'command.value': when 'command.shell' is false, set 'command.value' to \
@@ -65,8 +66,9 @@ fn check_command(subject: &str, command: &v1::CommandInfo, has_image: bool) -> R
     Ok(())
 }
 
-/// Checks the user name, and rejects tasks that would run as root unless `--root-submissions` is set. Root inside an
-/// image is always allowed, because it maps to an unprivileged user of the host.
+/// Checks the user name, and rejects tasks that would run as root unless `--root-submissions` is
+/// set. Root inside an image is always allowed, because it maps to an unprivileged user of the
+/// host.
 fn check_user(
     subject: &str,
     command: &v1::CommandInfo,

@@ -13,11 +13,12 @@ use crate::refusal::{Refusal, invalid};
 /// Maximum number of particular ports in a demand.
 const PORTS_MAX: usize = 64;
 
-/// Maximum number of excluded agents in a demand. A task that must avoid more agents needs a constraint.
+/// Maximum number of excluded agents in a demand. A task that must avoid more agents needs a
+/// constraint.
 const EXCLUDED_AGENTS_MAX: usize = 1024;
 
-/// Maximum number of resource names, of accepted roles and of labels in a demand. Each is compared with the resources
-/// of every agent that the demand examines.
+/// Maximum number of resource names, of accepted roles and of labels in a demand. Each is compared
+/// with the resources of every agent that the demand examines.
 const ENTRIES_MAX: usize = 64;
 
 /// Maximum size of the call, which is enough for the excluded agents of all its demands.

@@ -19,13 +19,13 @@ const MIN_MEM_MB: f64 = 32.0;
 /// Additional context for validating an executor.
 pub(crate) struct ExecutorContext<'a> {
     pub(crate) framework: &'a FrameworkId,
-    /// The executor with the same id that the framework already runs on the agent, if any: its `ExecutorInfo`, as
-    /// `Executor::normalized` returns it, and its allocation role.
+    /// The executor with the same id that the framework already runs on the agent, if any: its
+    /// `ExecutorInfo`, as `Executor::normalized` returns it, and its allocation role.
     pub(crate) existing: Option<(&'a v1::ExecutorInfo, &'a str)>,
 }
 
-/// Resources that tasks and their executor take from the offers. Each resource is marked with the role to which the
-/// offers are allocated.
+/// Resources that tasks and their executor take from the offers. Each resource is marked with the
+/// role to which the offers are allocated.
 #[derive(Debug, PartialEq)]
 pub(crate) struct RequiredResources {
     /// Resources of each task, in order.
@@ -131,7 +131,8 @@ pub(crate) fn task_group(
     Ok(RequiredResources { tasks: task_resources, executor: wanted })
 }
 
-/// Rejects a mix of revocable and non-revocable resources, because an executor and its tasks share a container.
+/// Rejects a mix of revocable and non-revocable resources, because an executor and its tasks share
+/// a container.
 fn check_uniform_revocability(
     id: &str,
     tasks: &[Resources],
@@ -233,8 +234,8 @@ fn executor_resources(
         context.role,
     )?;
     if executor_context.existing.is_none() {
-        // The ports of a custom executor's tasks do not count, because the mappings outlive the tasks. The agent ends a
-        // pod together with the task whose port it maps.
+        // The ports of a custom executor's tasks do not count, because the mappings outlive the
+        // tasks. The agent ends a pod together with the task whose port it maps.
         let tasks = group.iter().filter(|_| is_pod(executor));
         let of_tasks = tasks.filter_map(|task| Resources::from_proto(&task.resources).ok());
         let ports = of_tasks.chain([wanted.clone()]).sum::<Resources>().ports();

@@ -8,18 +8,19 @@ use mezzo_proto::{memory_of, v1};
 use crate::frameworks::{Framework, has_capability, roles_of};
 use crate::refusal::{Refusal, invalid};
 
-/// Validates the FrameworkInfo of SUBSCRIBE or UPDATE_FRAMEWORK. `existing` is the known framework, if any.
+/// Validates the FrameworkInfo of SUBSCRIBE or UPDATE_FRAMEWORK. `existing` is the known framework,
+/// if any.
 pub(crate) fn framework_info(
     info: &v1::FrameworkInfo,
     existing: Option<&Framework>,
 ) -> Result<(), Refusal> {
-    // Check the size first. The other checks quote invalid values in their errors, so a huge value would produce a huge
-    // error message.
+    // Check the size first. The other checks quote invalid values in their errors, so a huge value
+    // would produce a huge error message.
     crate::size::framework_info(info)?;
     match existing {
         Some(existing) => check_copies_size(info, existing)?,
-        // Check the lengths only for a new framework. An existing framework cannot change these fields, and earlier
-        // releases allowed any length.
+        // Check the lengths only for a new framework. An existing framework cannot change these
+        // fields, and earlier releases allowed any length.
         None => {
             crate::size::name("framework_info.user", Some(&info.user))?;
             crate::size::name("framework_info.principal", info.principal.as_deref())?;
@@ -30,7 +31,8 @@ pub(crate) fn framework_info(
     }
     check_roles(info, existing)?;
     super::offer_preferences::offer_filters(info)?;
-    // Do not reject `root` here. That check is made per task, because tasks with an image may always run as root.
+    // Do not reject `root` here. That check is made per task, because tasks with an image may
+    // always run as root.
     check_user_name("framework_info.user", &info.user)?;
     if let Some(timeout) = info.failover_timeout
         && !(timeout.is_finite() && (0.0..=MAX_FAILOVER_TIMEOUT_SECS).contains(&timeout))
@@ -43,11 +45,12 @@ pub(crate) fn framework_info(
     Ok(())
 }
 
-/// A changed `FrameworkInfo` is sent to every agent that the framework runs on. This limits the total memory of those
-/// messages, in bytes: enough for 5 KiB to each of 50,000 agents.
+/// A changed `FrameworkInfo` is sent to every agent that the framework runs on. This limits the
+/// total memory of those messages, in bytes: enough for 5 KiB to each of 50,000 agents.
 const COPIES_BYTES_MAX: usize = 256 << 20;
 
-/// Rejects a changed `FrameworkInfo` if sending a copy to each of the framework's agents would take too much memory.
+/// Rejects a changed `FrameworkInfo` if sending a copy to each of the framework's agents would take
+/// too much memory.
 fn check_copies_size(info: &v1::FrameworkInfo, existing: &Framework) -> Result<(), Refusal> {
     if info == existing.info() {
         return Ok(());
@@ -63,11 +66,12 @@ fn check_copies_size(info: &v1::FrameworkInfo, existing: &Framework) -> Result<(
     ))
 }
 
-/// Maximum failover timeout, about 292 years. Mesos stores durations as signed 64-bit nanoseconds, which cannot hold
-/// more.
+/// Maximum failover timeout, about 292 years. Mesos stores durations as signed 64-bit nanoseconds,
+/// which cannot hold more.
 const MAX_FAILOVER_TIMEOUT_SECS: f64 = 9_223_372_036.0;
 
-/// Maximum number of roles per framework. Each role adds a node that the allocator must store and visit.
+/// Maximum number of roles per framework. Each role adds a node that the allocator must store and
+/// visit.
 const ROLES_MAX: usize = 1000;
 
 fn check_roles(info: &v1::FrameworkInfo, existing: Option<&Framework>) -> Result<(), Refusal> {
@@ -142,8 +146,9 @@ pub(crate) fn roles_subset(
     }
 }
 
-/// Checks that a subscription or update does not change immutable fields. A framework that subscribed before
-/// authentication was enabled has no principal, and may gain a principal if `is_authenticated` is true.
+/// Checks that a subscription or update does not change immutable fields. A framework that
+/// subscribed before authentication was enabled has no principal, and may gain a principal if
+/// `is_authenticated` is true.
 pub(crate) fn framework_update(
     old: &v1::FrameworkInfo,
     new: &v1::FrameworkInfo,
@@ -165,7 +170,8 @@ pub(crate) fn framework_update(
     }
     let gains_principal = is_authenticated && old.principal.is_none();
     if old.principal != new.principal && !gains_principal {
-        // Omit the old principal, because the caller of SUBSCRIBE may lack the permission to view the framework.
+        // Omit the old principal, because the caller of SUBSCRIBE may lack the permission to view
+        // the framework.
         return Err(invalid!(
             "framework_info.principal changed to '{}': it may not change",
             new.principal.as_deref().unwrap_or("")

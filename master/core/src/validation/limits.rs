@@ -1,5 +1,5 @@
-//! Validation of task resource limits, as in Mesos (`validateTaskResources` and the following functions in
-//! `src/master/validation.cpp`).
+//! Validation of task resource limits, as in Mesos (`validateTaskResources` and the following
+//! functions in `src/master/validation.cpp`).
 
 use std::collections::BTreeMap;
 
@@ -8,8 +8,8 @@ use mezzo_types::{Resources, Scalar};
 
 use crate::refusal::{Refusal, invalid};
 
-/// Validates `TaskInfo.limits`. Only `cpus` and `mem` can have limits, and each limit must be infinity or at least the
-/// requested amount. The caller prefixes the error text with the task id.
+/// Validates `TaskInfo.limits`. Only `cpus` and `mem` can have limits, and each limit must be
+/// infinity or at least the requested amount. The caller prefixes the error text with the task id.
 pub(crate) fn check(
     limits: &BTreeMap<String, v1::value::Scalar>,
     requested: &Resources,

@@ -15,7 +15,8 @@ use crate::refusal::{Refusal, invalid};
 /// Maximum number of constraints in one call. Each is stored and evaluated against agents.
 pub(super) const CONSTRAINTS_MAX: usize = 1000;
 
-/// Maximum size of the constraints in one call. They are stored for as long as the framework exists.
+/// Maximum size of the constraints in one call. They are stored for as long as the framework
+/// exists.
 const CONSTRAINTS_BYTES_MAX: usize = 1 << 20;
 
 /// A framework's parsed offer constraints.

@@ -1,5 +1,5 @@
-//! Validation of resource operations against the caller and the agent's resources. `mezzo_types::ResourceOperation` has
-//! the rules that need no context.
+//! Validation of resource operations against the caller and the agent's resources.
+//! `mezzo_types::ResourceOperation` has the rules that need no context.
 
 use std::collections::BTreeSet;
 
@@ -9,8 +9,8 @@ use mezzo_types::{Resource, ResourceOperation, Resources};
 use crate::frameworks::Framework;
 use crate::refusal::{Refusal, invalid};
 
-/// Maximum length of a volume's role. The agent uses the whole role as one directory name, which Linux limits to this
-/// length.
+/// Maximum length of a volume's role. The agent uses the whole role as one directory name, which
+/// Linux limits to this length.
 const VOLUME_ROLE_BYTES_MAX: usize = 255;
 
 /// Context for validating an operation.
@@ -20,8 +20,8 @@ pub(crate) struct Context<'a> {
     pub(crate) principal: Option<&'a str>,
     /// The agent's total resources, as they will be once all pending operations are applied.
     pub(crate) total: &'a Resources,
-    /// Volumes that a DESTROY names and that tasks on the agent still use. They are listed without their allocation
-    /// role.
+    /// Volumes that a DESTROY names and that tasks on the agent still use. They are listed without
+    /// their allocation role.
     pub(crate) used: &'a Resources,
 }
 
@@ -31,7 +31,8 @@ pub(crate) enum Caller<'a> {
     Operator,
 }
 
-/// Validates a resource operation. The caller prefixes the error text with the operation's type and the agent.
+/// Validates a resource operation. The caller prefixes the error text with the operation's type and
+/// the agent.
 pub(crate) fn check(operation: &ResourceOperation, context: &Context<'_>) -> Result<(), Refusal> {
     check_allocation_role(operation, context)?;
     match operation {
@@ -47,7 +48,8 @@ pub(crate) fn check(operation: &ResourceOperation, context: &Context<'_>) -> Res
     }
 }
 
-/// Checks the allocation role: it must be the offers' role for a framework, and unset for an operator.
+/// Checks the allocation role: it must be the offers' role for a framework, and unset for an
+/// operator.
 fn check_allocation_role(
     operation: &ResourceOperation,
     context: &Context<'_>,
@@ -100,8 +102,8 @@ fn check_reserve(resource: &Resource, context: &Context<'_>) -> Result<(), Refus
     check_principal(resource, "reservations[].principal", claimed, context)
 }
 
-/// Checks the principal of every reservation that is in `resources` but not in `source`. A RESERVE with an explicit
-/// source can add several levels at once.
+/// Checks the principal of every reservation that is in `resources` but not in `source`. A RESERVE
+/// with an explicit source can add several levels at once.
 fn check_added_reservations(
     source: &Resources,
     resources: &Resources,
@@ -122,8 +124,8 @@ fn check_added_reservations(
     Ok(())
 }
 
-/// Checks that `claimed`, the principal in a reservation or volume, is the caller's own principal. A caller
-/// without a principal may name any principal.
+/// Checks that `claimed`, the principal in a reservation or volume, is the caller's own principal.
+/// A caller without a principal may name any principal.
 fn check_principal(
     resource: &Resource,
     field: &str,

@@ -5,7 +5,8 @@ use mezzo_types::{ContainerRequest, NetworkMode};
 
 use crate::refusal::{Refusal, invalid};
 
-/// Validates the command and the container of a pod. Returns the pod's network, whose host ports the caller must check.
+/// Validates the command and the container of a pod. Returns the pod's network, whose host ports
+/// the caller must check.
 pub(super) fn check(executor: &v1::ExecutorInfo) -> Result<NetworkMode, Refusal> {
     let id = &executor.executor_id.value;
     if executor.command.is_some() {

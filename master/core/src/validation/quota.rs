@@ -7,11 +7,12 @@ use mezzo_types::Scalar;
 use crate::refusal::{Refusal, invalid};
 use crate::size::RESOURCE_NAME_BYTES_MAX;
 
-/// Maximum number of resource names in a quota's guarantees, and separately in its limits. Whenever the role's
-/// consumption changes, the allocator does work that is quadratic in this number.
+/// Maximum number of resource names in a quota's guarantees, and separately in its limits. Whenever
+/// the role's consumption changes, the allocator does work that is quadratic in this number.
 const NAMES_MAX: usize = 100;
 
-/// Validates one quota of an UPDATE_QUOTA call, without regard to other quotas or to the cluster's capacity.
+/// Validates one quota of an UPDATE_QUOTA call, without regard to other quotas or to the cluster's
+/// capacity.
 pub(crate) fn quota_config(quota: &QuotaConfig) -> Result<(), Refusal> {
     let role = &quota.role;
     check_role("quota_configs", role)?;
@@ -35,7 +36,8 @@ pub(crate) fn quota_config(quota: &QuotaConfig) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Validates a SET_QUOTA request and converts it to a `QuotaConfig` whose limits equal its guarantees.
+/// Validates a SET_QUOTA request and converts it to a `QuotaConfig` whose limits equal its
+/// guarantees.
 pub(crate) fn quota_request(request: &QuotaRequest) -> Result<QuotaConfig, Refusal> {
     let role = request.role.clone().unwrap_or_default();
     check_role("quota_request.role", &role)?;

@@ -23,14 +23,16 @@ pub(crate) struct Context<'a> {
     pub(crate) id_taken: bool,
 }
 
-/// Validates a task that has a command. Returns its resources, with the offers' role as their allocation role.
+/// Validates a task that has a command. Returns its resources, with the offers' role as their
+/// allocation role.
 pub(crate) fn task_info(task: &v1::TaskInfo, context: &Context<'_>) -> Result<Resources, Refusal> {
     check_ids(task, context)?;
     check_share_cgroups(task)?;
     with_command(task, task_command(task)?, Nesting::TopLevel, context)
 }
 
-/// Validates a task of a pod. Such a task always has its own cgroups, so `share_cgroups` is ignored.
+/// Validates a task of a pod. Such a task always has its own cgroups, so `share_cgroups` is
+/// ignored.
 pub(super) fn in_pod(task: &v1::TaskInfo, context: &Context<'_>) -> Result<Resources, Refusal> {
     check_ids(task, context)?;
     let Some(command) = &task.command else {
@@ -68,7 +70,8 @@ fn with_command(
     Ok(wanted)
 }
 
-/// Validates a task for a custom executor. The executor interprets the task, so the command is not checked.
+/// Validates a task for a custom executor. The executor interprets the task, so the command is not
+/// checked.
 pub(super) fn for_executor(
     task: &v1::TaskInfo,
     context: &Context<'_>,
@@ -206,8 +209,8 @@ fn task_resources(task: &v1::TaskInfo, context: &Context<'_>) -> Result<Resource
     Ok(wanted)
 }
 
-/// Checks that a task or executor does not split the offer's free ports into too many ranges. Each later task would
-/// have to process all these ranges.
+/// Checks that a task or executor does not split the offer's free ports into too many ranges. Each
+/// later task would have to process all these ranges.
 pub(super) fn check_range_count(
     subject: &str,
     wanted: &Resources,

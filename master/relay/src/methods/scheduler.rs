@@ -83,7 +83,8 @@ pub(super) async fn watch(
     Ok(stream::once(future::ok(())).chain(merged).and_then(get))
 }
 
-/// Returns one item per change in the scheduler. The stream always ends with an error, so that the page subscribes again.
+/// Returns one item per change in the scheduler. The stream always ends with an error, so that the
+/// page subscribes again.
 async fn subscribe(
     client: Client,
     api: Api,

@@ -1,4 +1,5 @@
-//! The page's terminal. The stream `terminal` runs a command, and the call `terminalInput` steers it.
+//! The page's terminal. The stream `terminal` runs a command, and the call `terminalInput` steers
+//! it.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -22,11 +23,12 @@ use uuid::Uuid;
 use super::{Client, Reply, TaskRef};
 use crate::RelayError;
 
-/// Amount of output after which the page must ask for more. A browser reads its socket however slowly it draws.
+/// Amount of output after which the page must ask for more. A browser reads its socket however
+/// slowly it draws.
 const UNDRAWN_BYTES_MAX: usize = 128 << 10;
 
-/// The open terminals by their ids. An id is a secret that only the terminal's page knows. Each terminal holds one of
-/// the relay's slots, which limit their number.
+/// The open terminals by their ids. An id is a secret that only the terminal's page knows. Each
+/// terminal holds one of the relay's slots, which limit their number.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Terminals(Arc<Mutex<HashMap<String, Arc<Controls>>>>);
 

@@ -1,6 +1,6 @@
-//! Authorization of operator calls. Actions on frameworks, tasks and resources are not checked here but in the core,
-//! which knows their owners. Calls that return lists are never denied; their responses omit the items that the caller
-//! may not see.
+//! Authorization of operator calls. Actions on frameworks, tasks and resources are not checked here
+//! but in the core, which knows their owners. Calls that return lists are never denied; their
+//! responses omit the items that the caller may not see.
 
 use mezzo_authorization::{AccessDenied, Action};
 use mezzo_proto::v1::master::Call;
@@ -18,8 +18,8 @@ pub(super) fn check(caller: &Caller, call: &Call) -> Result<(), AccessDenied> {
         Type::UpdateWeights => {
             let roles = call.update_weights.iter().flat_map(|update| &update.weight_infos);
             let roles = roles.map(|info| info.role.as_deref().unwrap_or(UNRESERVED_ROLE));
-            // The core strips surrounding whitespace from role names before it sets their weights, so authorize the
-            // stripped names.
+            // The core strips surrounding whitespace from role names before it sets their weights,
+            // so authorize the stripped names.
             caller.acls().check_each(caller.name(), Action::UpdateWeights, roles.map(str::trim))
         }
         Type::UpdateQuota => {
@@ -106,7 +106,8 @@ mod tests {
         assert_eq!(denied_action(acls, remove_quota), Some(Action::UpdateQuotas));
     }
 
-    /// The attack: each empty update writes an entry to the replicated log and a line to the audit log.
+    /// The attack: each empty update writes an entry to the replicated log and a line to the audit
+    /// log.
     #[test]
     fn denies_empty_update_without_permission() {
         for (action, call) in [

@@ -1,4 +1,5 @@
-//! Operator calls that return information about the master process: health, version, metrics and address.
+//! Operator calls that return information about the master process: health, version, metrics and
+//! address.
 
 use mezzo_master_core::Refusal;
 use mezzo_proto::v1;

@@ -11,8 +11,8 @@ use mezzo_proto::v1::master::response::{
 use super::unsupported;
 use crate::api::Context;
 
-/// Answers a call that reads weights, quotas, maintenance or flags. Responds after a quorum has confirmed that this
-/// master still leads (a linearizable read).
+/// Answers a call that reads weights, quotas, maintenance or flags. Responds after a quorum has
+/// confirmed that this master still leads (a linearizable read).
 pub(super) async fn answer(
     context: &Context,
     caller: &Caller,

@@ -1,4 +1,5 @@
-//! Translates the page's calls to the handlers of the API, which check permissions and write the audit log.
+//! Translates the page's calls to the handlers of the API, which check permissions and write the
+//! audit log.
 
 use http::StatusCode;
 use mezzo_access::{Caller, SocketAddresses};
@@ -114,7 +115,8 @@ pub(super) async fn explain(
     Ok(explanation)
 }
 
-/// Returns the names of the claims' frameworks and agents by id. A caller who may explain may see all frameworks.
+/// Returns the names of the claims' frameworks and agents by id. A caller who may explain may see
+/// all frameworks.
 fn names(cluster: &impl Cluster, claims: &[Claim]) -> Value {
     let claimants = std::collections::BTreeSet::from_iter(
         claims.iter().map(|claim| claim.framework_id.as_str()),

@@ -12,11 +12,13 @@ use tokio::sync::watch;
 
 use super::Reader;
 
-/// The addresses of one role. Each role has its own channel, so a launch wakes only the streams that follow its role.
+/// The addresses of one role. Each role has its own channel, so a launch wakes only the streams
+/// that follow its role.
 pub(super) type RoleFeed = Feed<u32, ()>;
 pub(crate) type RoleFeeds = BTreeMap<String, watch::Receiver<RoleFeed>>;
 
-/// The entries that all agents get. Readers copy the large values after they have released the channel's lock.
+/// The entries that all agents get. Readers copy the large values after they have released the
+/// channel's lock.
 #[derive(Debug, Default)]
 pub(super) struct Common {
     pub(super) peers: Feed<Ipv4Net, Peer>,
@@ -72,7 +74,8 @@ impl Feeds {
         }
     }
 
-    /// Holds the lock of the common entries throughout, so that no stream ends its snapshot within a round.
+    /// Holds the lock of the common entries throughout, so that no stream ends its snapshot within
+    /// a round.
     fn publish(&mut self, changes: Vec<NetworkChange>) {
         self.common.clone().send_if_modified(|common| {
             let mut is_modified = false;

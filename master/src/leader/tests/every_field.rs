@@ -1,11 +1,12 @@
-//! Tests that an oversized field cannot break the leader. Each framework, operator and agent call is sent once per
-//! field, with that field made larger than a command in the log. The module `largest` enlarges all fields together,
-//! and searches for the largest sizes and the longest lists that the leader accepts.
+//! Tests that an oversized field cannot break the leader. Each framework, operator and agent call
+//! is sent once per field, with that field made larger than a command in the log. The module
+//! `largest` enlarges all fields together, and searches for the largest sizes and the longest lists
+//! that the leader accepts.
 //!
 //! The default tests enlarge a sample of the fields, and the suite `stress` enlarges all fields.
 //!
-//! The lists of calls and fields come from the protobuf descriptors. When you add a call to the API, add a valid
-//! example of it (a template) to this file.
+//! The lists of calls and fields come from the protobuf descriptors. When you add a call to the
+//! API, add a valid example of it (a template) to this file.
 
 mod largest;
 mod shape;
@@ -188,7 +189,8 @@ impl Log for SizeLimitedLog {
 struct World {
     leader: Leader<SizeLimitedLog>,
     stream: StreamId,
-    /// The receiving ends of the framework's and the agent's connections, kept so that both stay open.
+    /// The receiving ends of the framework's and the agent's connections, kept so that both stay
+    /// open.
     events: queue::Receiver<Event>,
     _messages: queue::Receiver<MasterToAgent>,
     ids: [(&'static str, String); 3],
@@ -306,7 +308,8 @@ impl World {
         self.request(|request| input_of(call.r#type(), call, request));
     }
 
-    /// Sends an agent's message over a new connection. Returns whether the connection is still open.
+    /// Sends an agent's message over a new connection. Returns whether the connection is still
+    /// open.
     fn send_agent_message(&mut self, message: AgentToMaster) -> bool {
         let link = LinkId(5);
         let (messages, _received) = queue::queue(queue::QueueLimits::messages(100));
@@ -347,7 +350,8 @@ impl World {
     }
 }
 
-/// Builds an agent's `Register` message. Only an agent that reregisters has an `id` and may have `tasks`.
+/// Builds an agent's `Register` message. Only an agent that reregisters has an `id` and may have
+/// `tasks`.
 fn register(
     id: Option<&str>,
     frameworks: Vec<v1::FrameworkInfo>,
@@ -394,10 +398,11 @@ impl Schema {
         Schema(messages)
     }
 
-    /// Calls `visit` once for each string or bytes field that the messages in `templates` can contain. `visit` gets the
-    /// field's name and a copy of a template in which that field is oversized. For a field in a submessage, prefers a
-    /// template that already has the submessage, and otherwise adds the submessage. Returns the number of fields
-    /// visited. A `stride` above 1 visits only about one in `stride` fields.
+    /// Calls `visit` once for each string or bytes field that the messages in `templates` can
+    /// contain. `visit` gets the field's name and a copy of a template in which that field is
+    /// oversized. For a field in a submessage, prefers a template that already has the submessage,
+    /// and otherwise adds the submessage. Returns the number of fields visited. A `stride` above 1
+    /// visits only about one in `stride` fields.
     fn enlarge(
         &self,
         name: &str,
@@ -413,8 +418,9 @@ impl Schema {
         };
         for add_submessages in [false, true] {
             for template in templates {
-                // A call has one submessage field for each call type. Enlarge only the submessages that this template
-                // sets, because the other submessages belong to other call types.
+                // A call has one submessage field for each call type. Enlarge only the submessages
+                // that this template sets, because the other submessages belong to other call
+                // types.
                 for field in &self.0[name].field {
                     if let Some(span) = find_field(template, field)
                         && field.r#type() == Type::Message
@@ -512,8 +518,8 @@ fn find_field(message: &[u8], field: &FieldDescriptorProto) -> Option<FieldSpan>
     None
 }
 
-/// Returns a copy of the encoded `message` in which `field` has the value `content`. The field replaces the
-/// bytes at `replaced`, or is appended if `replaced` is `None`.
+/// Returns a copy of the encoded `message` in which `field` has the value `content`. The field
+/// replaces the bytes at `replaced`, or is appended if `replaced` is `None`.
 fn with_field(
     message: &[u8],
     field: &FieldDescriptorProto,
@@ -612,8 +618,8 @@ fn input_of(kind: master::call::Type, call: master::Call, request: RequestId) ->
     }
 }
 
-/// An agent may report records that predate the size limits. If such a record does not fit the log, only that
-/// agent loses its connection.
+/// An agent may report records that predate the size limits. If such a record does not fit the log,
+/// only that agent loses its connection.
 fn check_oversized_agent_registrations(stride: usize) {
     let framework = v1::FrameworkInfo {
         user: "nobody".to_owned(),
@@ -627,8 +633,8 @@ fn check_oversized_agent_registrations(stride: usize) {
         task_info: task.encode_to_vec().into(),
         ..AgentTask::default()
     };
-    // Sends an agent's message over a new agent connection. Returns whether the message caused a command that was too
-    // large for the log, and whether the connection is still open.
+    // Sends an agent's message over a new agent connection. Returns whether the message caused a
+    // command that was too large for the log, and whether the connection is still open.
     let send = |message: AgentToMaster, path: &str| {
         let mut world = World::new();
         let is_open = world.send_agent_message(message);
@@ -654,8 +660,8 @@ fn check_oversized_agent_registrations(stride: usize) {
         vec![framework],
         vec![agent_task(&v1::TaskInfo { resources, ..task })],
     );
-    // The master drops a task's resource if the agent has no resource of that kind. The huge resource therefore never
-    // reaches the log, and the connection stays open.
+    // The master drops a task's resource if the agent has no resource of that kind. The huge
+    // resource therefore never reaches the log, and the connection stays open.
     assert_eq!(send(message, "a task with huge resources"), (false, true));
 }
 

@@ -17,8 +17,8 @@ use crate::registry::store::{
     STATE, WEIGHTS,
 };
 
-/// If the counters from which new ids are assigned are lost, they restart this far above the highest id in the
-/// remaining records. The gap avoids reusing an id whose record was lost too.
+/// If the counters from which new ids are assigned are lost, they restart this far above the
+/// highest id in the remaining records. The gap avoids reusing an id whose record was lost too.
 const IDS_SKIPPED: u64 = 1000;
 
 pub(super) fn repair_registry(
@@ -44,8 +44,8 @@ pub(super) fn repair_registry(
         );
     }
     let mut placements_lost = drop_invalid(placements, PLACEMENTS, report);
-    // Drop the tasks whose agent or framework is missing or removed. The master would ignore their records and never
-    // delete them.
+    // Drop the tasks whose agent or framework is missing or removed. The master would ignore their
+    // records and never delete them.
     let (agents_left, frameworks_left) =
         (non_gone_agent_ids(agents), active_framework_ids(frameworks));
     placements.retain(|key, value| {
@@ -121,7 +121,8 @@ pub(super) fn repair_operations_and_settings(
     }
 }
 
-/// Drops the invalid records from the registry's list of masters, and adds the consequences to `report`.
+/// Drops the invalid records from the registry's list of masters, and adds the consequences to
+/// `report`.
 pub(super) fn repair_masters(masters: &mut FamilyContents, report: &mut RepairReport) {
     if drop_invalid(masters, MASTERS, report) {
         report.consequences.push(
@@ -132,8 +133,8 @@ pub(super) fn repair_masters(masters: &mut FamilyContents, report: &mut RepairRe
     }
 }
 
-/// Drops invalid records from the state of frameworks. If the store has lost anything, also voids the leases, so that
-/// schedulers read their state again.
+/// Drops invalid records from the state of frameworks. If the store has lost anything, also voids
+/// the leases, so that schedulers read their state again.
 pub(super) fn repair_framework_state(
     state: &mut FamilyContents,
     meta: &mut FamilyContents,
@@ -187,8 +188,8 @@ fn active_framework_ids(frameworks: &FamilyContents) -> BTreeSet<&[u8]> {
         .collect()
 }
 
-/// Reconstructs the counters from existing ids: `<cluster>-S<number>` for agents, `<cluster>-<number>` for
-/// frameworks.
+/// Reconstructs the counters from existing ids: `<cluster>-S<number>` for agents,
+/// `<cluster>-<number>` for frameworks.
 fn reconstruct_counters(
     agents: &FamilyContents,
     frameworks: &FamilyContents,

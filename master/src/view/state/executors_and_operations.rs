@@ -67,8 +67,8 @@ impl State {
         }
     }
 
-    /// Adds an executor's own resources to the totals of its framework, role and agent, or subtracts them. The
-    /// resources count from the moment the executor is launched.
+    /// Adds an executor's own resources to the totals of its framework, role and agent, or
+    /// subtracts them. The resources count from the moment the executor is launched.
     fn count_executor_resources(
         &mut self,
         framework: &FrameworkId,

@@ -50,8 +50,9 @@ impl State {
         self.publish(EventData::FrameworkUpdated(facts));
     }
 
-    /// Removes a framework from the history. A completed framework can become active again if the master removed it
-    /// without banning its id. The master does that for frameworks that it knows only from the reports of agents.
+    /// Removes a framework from the history. A completed framework can become active again if the
+    /// master removed it without banning its id. The master does that for frameworks that it knows
+    /// only from the reports of agents.
     fn forget_completed_framework(&mut self, id: &FrameworkId) {
         let position = self.completed.iter().position(|entry| entry.id() == id.as_str());
         let forgotten = position.and_then(|position| self.completed.remove(position));
@@ -61,8 +62,8 @@ impl State {
     pub(super) fn complete_framework(&mut self, id: &FrameworkId, unix_ns: i64) {
         let Some(index) = self.framework_index.get(id) else { return };
         let mut tasks: Vec<TaskId> = index.tasks.keys().cloned().collect();
-        // Sort the tasks by id. The history keeps only the tasks that were completed last, and that choice must not
-        // depend on the iteration order of a hash map.
+        // Sort the tasks by id. The history keeps only the tasks that were completed last, and that
+        // choice must not depend on the iteration order of a hash map.
         tasks.sort();
         let executors: Vec<_> = index.executors.keys().cloned().collect();
         for task in tasks {
@@ -94,8 +95,8 @@ impl State {
         for offer in completed.inverse_offers.iter() {
             self.inverse_offers.remove(&offer.id.value);
         }
-        // Subtract the framework's completed tasks from the task counts of their agents. Those counts exclude completed
-        // frameworks.
+        // Subtract the framework's completed tasks from the task counts of their agents. Those
+        // counts exclude completed frameworks.
         for task in completed.completed.iter() {
             with_load(
                 &mut self.agents,

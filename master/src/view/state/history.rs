@@ -9,7 +9,8 @@ use super::{State, with_load};
 use crate::view::task::TaskEntry;
 
 impl State {
-    /// Adds the completed tasks that an agent reports for a current or completed framework of `user`.
+    /// Adds the completed tasks that an agent reports for a current or completed framework of
+    /// `user`.
     pub(super) fn restore_history(
         &mut self,
         framework: &FrameworkId,
@@ -25,7 +26,8 @@ impl State {
         let Some(entry) = entry.filter(|entry| entry.facts.info.user == user) else { return };
         let tasks: Vec<_> = tasks.into_iter().map(|task| TaskEntry::new(task, None)).collect();
         let capacity = self.history_limits.completed_tasks_per_framework;
-        // Merging rebuilds the history. In a large cluster, most agents have no task that is recent enough for it.
+        // Merging rebuilds the history. In a large cluster, most agents have no task that is recent
+        // enough for it.
         if !tasks.iter().any(|task| entry.would_keep(task, capacity)) {
             return;
         }
@@ -45,9 +47,9 @@ impl State {
         self.shorten_history();
     }
 
-    /// Drops completed tasks until their total size is within the limit. Each step drops the older half of the
-    /// completed tasks of the framework with the largest history. A step visits every framework, but frees so much that
-    /// steps are rare.
+    /// Drops completed tasks until their total size is within the limit. Each step drops the older
+    /// half of the completed tasks of the framework with the largest history. A step visits every
+    /// framework, but frees so much that steps are rare.
     pub(super) fn shorten_history(&mut self) {
         while self.history_bytes > self.history_limits.completed_tasks_bytes {
             let current = self.frameworks.iter().map(|entry| entry.completed_bytes).enumerate();
@@ -68,7 +70,8 @@ impl State {
                 return;
             }
             if is_completed {
-                // The agents' task counts need no update, because they exclude the tasks of completed frameworks.
+                // The agents' task counts need no update, because they exclude the tasks of
+                // completed frameworks.
                 continue;
             }
             let framework = entry.id().into();

@@ -1,7 +1,9 @@
-//! Adds and removes orphan tasks: tasks of removed frameworks that their agents are still shutting down.
+//! Adds and removes orphan tasks: tasks of removed frameworks that their agents are still shutting
+//! down.
 //!
-//! As in Mesos, the tasks of a removed framework enter the history at once, as killed. Orphan tasks are a separate
-//! list, because the history can drop a task, or its framework, while the task still runs.
+//! As in Mesos, the tasks of a removed framework enter the history at once, as killed. Orphan tasks
+//! are a separate list, because the history can drop a task, or its framework, while the task still
+//! runs.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -13,11 +15,13 @@ use crate::view::pages::Pages;
 use crate::view::role::Direction;
 use crate::view::task::TaskEntry;
 
-/// Maximum total size of the orphan tasks, in bytes; further tasks are not listed. Enough for about 150,000 typical
-/// tasks. The limit is needed because orphan tasks are not charged to any principal's memory budget.
+/// Maximum total size of the orphan tasks, in bytes; further tasks are not listed. Enough for about
+/// 150,000 typical tasks. The limit is needed because orphan tasks are not charged to any
+/// principal's memory budget.
 const ORPHANS_BYTES_MAX: usize = 64 << 20;
 
-/// Maximum length of an orphan task's name, so that a few long names cannot use up [`ORPHANS_BYTES_MAX`].
+/// Maximum length of an orphan task's name, so that a few long names cannot use up
+/// [`ORPHANS_BYTES_MAX`].
 const NAME_CHARACTERS_MAX: usize = 255;
 
 #[derive(Debug, Default)]

@@ -135,8 +135,8 @@ impl State {
             .then(|| task_updated_event(task_index, facts, old, state, &status));
         let updated_event = updated_event.flatten();
         let new = make(old);
-        // Decoding the task's resources is expensive, so do it only if the state change makes the task acquire or
-        // release them.
+        // Decoding the task's resources is expensive, so do it only if the state change makes the
+        // task acquire or release them.
         let changed_resources =
             (holds_resources(state) != holds_resources(old_state)).then(|| new.resources());
         task_index.state = state;
@@ -236,8 +236,9 @@ struct TaskChange<'a> {
     status: Option<Arc<v1::TaskStatus>>,
 }
 
-/// Returns the TASK_UPDATED event for a change. As in Mesos, there is an event only if the task has a new state, or if
-/// the status carries the result of a check or health check. A resize causes an event too.
+/// Returns the TASK_UPDATED event for a change. As in Mesos, there is an event only if the task has
+/// a new state, or if the status carries the result of a check or health check. A resize causes an
+/// event too.
 fn task_updated_event(
     task_index: &TaskIndex,
     framework: &Arc<FrameworkFacts>,
@@ -258,7 +259,8 @@ fn task_updated_event(
     if task_index.state == state && status.is_none() {
         return None;
     }
-    // If the task's state changed without a new status update, build a minimal status for the event.
+    // If the task's state changed without a new status update, build a minimal status for the
+    // event.
     let status = status.unwrap_or_else(|| {
         Arc::new(v1::TaskStatus {
             task_id: v1::TaskId { value: task.task_id().to_owned() },

@@ -151,7 +151,8 @@ async fn emits_events_for_same_changes_as_mesos() {
     let mut mirror = Mirror::new(&view, Encoding::Json);
     let running = task("f", "t", "a", TaskState::TaskRunning);
     view.apply(ViewChange::Task(running.clone()));
-    // An update that repeats the task's state causes no event, unless it carries a health check result.
+    // An update that repeats the task's state causes no event, unless it carries a health check
+    // result.
     view.apply(ViewChange::Task(running.clone()));
     view.apply(framework("f"));
     let mut checked = running.clone();
@@ -235,8 +236,8 @@ async fn disconnects_only_slow_subscriber() {
     assert!(reason.to_string().contains("subscribe again"), "{reason}");
 }
 
-/// Regression test: a subscriber could take all 64 MiB of buffered events at once. If its client then stopped reading,
-/// those events stayed in memory.
+/// Regression test: a subscriber could take all 64 MiB of buffered events at once. If its client
+/// then stopped reading, those events stayed in memory.
 #[tokio::test]
 async fn subscriber_takes_large_backlog_in_parts() {
     let view = View::default();
@@ -253,8 +254,8 @@ async fn subscriber_takes_large_backlog_in_parts() {
     }
 }
 
-/// Regression test: an ACL change must disconnect every subscriber. A subscriber that always had unread events used to
-/// stay connected, and so kept its old permissions.
+/// Regression test: an ACL change must disconnect every subscriber. A subscriber that always had
+/// unread events used to stay connected, and so kept its old permissions.
 #[tokio::test]
 async fn disconnects_subscriber_that_has_unread_events() {
     let view = View::default();
@@ -265,8 +266,8 @@ async fn disconnects_subscriber_that_has_unread_events() {
     assert_eq!(watch.records().await, Err(CloseReason::Evicted));
 }
 
-/// Regression test: if the ACLs changed after a SUBSCRIBE call had arrived but before its subscriber was registered,
-/// the subscription kept the old permissions.
+/// Regression test: if the ACLs changed after a SUBSCRIBE call had arrived but before its
+/// subscriber was registered, the subscription kept the old permissions.
 #[tokio::test]
 async fn subscriber_gets_acls_that_changed_while_it_waited() {
     let view = View::default();
@@ -280,8 +281,8 @@ async fn subscriber_gets_acls_that_changed_while_it_waited() {
     assert!(futures::poll!(Box::pin(watch.records())).is_pending(), "the framework is hidden");
 }
 
-/// Regression test: batches were limited only to 4096 events, not by size. Each stalled subscriber could therefore keep
-/// a different huge batch in memory.
+/// Regression test: batches were limited only to 4096 events, not by size. Each stalled subscriber
+/// could therefore keep a different huge batch in memory.
 #[tokio::test]
 async fn subscriber_takes_burst_of_large_events_in_parts() {
     let view = View::default();
@@ -298,8 +299,8 @@ async fn subscriber_takes_burst_of_large_events_in_parts() {
     }
 }
 
-/// Regression test: the size limits of event batches counted only the protobuf encoding, although JSON can be six times
-/// as large.
+/// Regression test: the size limits of event batches counted only the protobuf encoding, although
+/// JSON can be six times as large.
 #[tokio::test]
 async fn json_subscriber_takes_events_by_their_json_size() {
     let view = View::default();
@@ -346,8 +347,8 @@ async fn frees_old_events_while_publishing_backlog() {
     let _watch = view.watch(&unrestricted(), Encoding::Protobuf);
     update_large_framework(&view, 60);
     let oldest = Arc::downgrade(&view.state.lock().events[0]);
-    // Each poll publishes one event. Fifty such events and their encodings do not fit in the event buffer, so the
-    // oldest event must be freed.
+    // Each poll publishes one event. Fifty such events and their encodings do not fit in the event
+    // buffer, so the oldest event must be freed.
     let mut publishing = Box::pin(view.publish_pending());
     for _ in 0..50 {
         assert!(futures::poll!(&mut publishing).is_pending());

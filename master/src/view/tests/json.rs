@@ -27,8 +27,8 @@ pub(super) fn master() -> MasterFacts {
     }
 }
 
-/// Builds a view with one framework that has a running task, an ended task, an executor and an offer on one agent. A
-/// second agent has yet to reregister.
+/// Builds a view with one framework that has a running task, an ended task, an executor and an
+/// offer on one agent. A second agent has yet to reregister.
 fn cluster() -> View {
     let view = View::default();
     view.apply(framework("f"));
@@ -101,8 +101,8 @@ fn parse_json(body: ChunkedBody) -> Value {
     serde_json::from_slice(&text).expect("JSON")
 }
 
-/// Checks that the response's text contains `part`. Does not parse the JSON, because some tools distinguish `1.0` from
-/// `1`.
+/// Checks that the response's text contains `part`. Does not parse the JSON, because some tools
+/// distinguish `1.0` from `1`.
 fn assert_contains(body: ChunkedBody, part: &str) {
     let text = String::from_utf8(body.concat().to_vec()).expect("UTF-8");
     assert!(text.contains(part), "{part} in {text}");
@@ -433,8 +433,8 @@ fn task_pagination_matches_full_list() {
     view.apply(framework("f"));
     for number in 0..200_u32 {
         let mut task = task("f", &number.to_string(), "a", TaskState::TaskRunning);
-        // Give the tasks start times that are out of order and often equal, and leave one task without a status, to
-        // test how `/tasks` sorts them.
+        // Give the tasks start times that are out of order and often equal, and leave one task
+        // without a status, to test how `/tasks` sorts them.
         task.statuses[0].timestamp = Some(f64::from(number * 7 % 10));
         if number == 50 {
             task.statuses.clear();

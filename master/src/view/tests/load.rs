@@ -47,8 +47,8 @@ fn reads_are_consistent_and_do_not_block_writer() {
                         .map(|task| task.task_id.value.parse().expect("a number"))
                         .collect();
                     ids.sort_unstable();
-                    // The tasks are added in the order of their ids 0, 1, 2, …, so a consistent snapshot has all ids up
-                    // to some number, without gaps.
+                    // The tasks are added in the order of their ids 0, 1, 2, …, so a consistent
+                    // snapshot has all ids up to some number, without gaps.
                     let count = u32::try_from(ids.len()).expect("few");
                     assert!(
                         ids.iter().copied().eq(0..count),
@@ -80,8 +80,8 @@ fn reads_are_consistent_and_do_not_block_writer() {
     println!(
         "a change takes {without_readers:?} alone and {with_readers:?} beside readers (median)"
     );
-    // Concurrent readers must not slow down changes much. If readers held the view's lock while encoding a response, a
-    // change would wait for milliseconds.
+    // Concurrent readers must not slow down changes much. If readers held the view's lock while
+    // encoding a response, a change would wait for milliseconds.
     assert!(
         with_readers < without_readers * 10 + Duration::from_micros(100),
         "a change took {without_readers:?} without readers, {with_readers:?} with readers"

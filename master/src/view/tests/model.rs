@@ -133,7 +133,8 @@ fn apply(view: &View, model: &mut Model, action: &Action) {
             let id = format!("t{id}");
             let full_task = task(framework, &id, agent, state);
             let existing = model.tasks.get(&(framework.to_owned(), id.clone()));
-            // If the task exists already, send about half of its changes as a `TaskDelta` instead of the whole task.
+            // If the task exists already, send about half of its changes as a `TaskDelta` instead
+            // of the whole task.
             view.apply(match existing {
                 Some((agent_id, _))
                     if *agent_id == agent && (id.len() + state as usize).is_multiple_of(2) =>

@@ -3,7 +3,8 @@
 use super::*;
 use crate::view::HistoryLimits;
 
-/// Returns the sorted names of the orphan tasks, and the number of CPUs that are allocated on the only agent.
+/// Returns the sorted names of the orphan tasks, and the number of CPUs that are allocated on the
+/// only agent.
 fn orphan_names_and_cpus(view: &View) -> (Vec<String>, f64) {
     #[expect(deprecated, reason = "Mezzo still uses the field")]
     let tasks = read(view, Read::Tasks).get_tasks.expect("tasks").orphan_tasks;

@@ -43,7 +43,8 @@ pub(super) fn merged_pages(view: &View, caller: &Caller, kind: call::Type) -> (R
     panic!("the pages of {kind:?} do not end");
 }
 
-/// Returns the ids of a page's tasks, sorted and separated by spaces, and the token for the next page.
+/// Returns the ids of a page's tasks, sorted and separated by spaces, and the token for the next
+/// page.
 fn task_page(view: &View, page_size: u32, token: &str) -> (String, String) {
     let (response, next) = page(view, &unrestricted(), call::Type::GetTasks, page_size, token);
     let lists = response.get_tasks.expect("tasks");

@@ -55,8 +55,8 @@ fn chunks_merge_to_full_list() {
         let pieces = snapshot.pieces(read);
         assert!(pieces.iter().all(|piece| piece.bytes < 3_000_000 || read == Read::State));
         assert_eq!(pieces.len() > 3, read == Read::Tasks, "{read:?} has {} pieces", pieces.len());
-        // Concatenate the pieces and decode them as one message. Protobuf merges them, so the result must equal the
-        // unsplit response.
+        // Concatenate the pieces and decode them as one message. Protobuf merges them, so the
+        // result must equal the unsplit response.
         let merged: Vec<u8> = pieces.into_iter().flat_map(|piece| piece.concat()).collect();
         let merged = Response::decode(merged.as_slice()).expect("responses");
         let whole = Response::decode(snapshot.response(read, Encoding::Protobuf).concat());

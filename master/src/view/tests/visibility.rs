@@ -140,7 +140,8 @@ pub(super) fn developer() -> Caller {
     caller_with_acls("ann", acls)
 }
 
-/// Adds a framework that has a task and an offer in each of two roles. All tasks have the same user.
+/// Adds a framework that has a task and an offer in each of two roles. All tasks have the same
+/// user.
 pub(super) fn add_shared_framework(view: &View) {
     view.apply(agent("a", AgentState::Active));
     view.apply(framework("ann"));

@@ -13,9 +13,11 @@ use super::{ADDRESSES_MAX, PORTS_MAX, published};
 use crate::network::Network;
 use crate::records::Records;
 
-/// Maximum number of instances in an answer. Their SRV records fill about a third of the largest DNS message.
+/// Maximum number of instances in an answer. Their SRV records fill about a third of the largest
+/// DNS message.
 pub(crate) const INSTANCES_MAX: usize = 256;
-/// Maximum numbers of frameworks and tasks that one lookup examines, so that it cannot delay the leader.
+/// Maximum numbers of frameworks and tasks that one lookup examines, so that it cannot delay the
+/// leader.
 const FRAMEWORKS_MAX: usize = 64;
 pub(crate) const CANDIDATES_MAX: usize = 4096;
 
@@ -42,7 +44,8 @@ pub(crate) fn lookup<'a>(
             tasks.map(move |task| (id, task.clone()))
         })),
     };
-    // An unreachable task counts only while its framework publishes it. Otherwise it would keep its name for weeks.
+    // An unreachable task counts only while its framework publishes it. Otherwise it would keep its
+    // name for weeks.
     let state_of = |task: &TaskLocation| published.and(task.doubted_state).unwrap_or(task.state);
     let asker = AgentId::from(request.agent_id.as_str());
     let running = candidates.take(CANDIDATES_MAX).filter_map(|(framework, id)| {
@@ -50,7 +53,8 @@ pub(crate) fn lookup<'a>(
             .filter(|task| task.is_described && state_of(task) == TaskState::TaskRunning)?;
         let is_reachable = |name: &str, address| match name {
             _ if *task.agent == asker => true,
-            // Each agent has its own bridge, so other agents reach a bridged task only through its mapped ports.
+            // Each agent has its own bridge, so other agents reach a bridged task only through its
+            // mapped ports.
             BRIDGE_NETWORK => false,
             CLUSTER_NETWORK => {
                 !network.is_out_of_reach(&asker, &(framework.clone(), id.clone()), address)
@@ -63,7 +67,8 @@ pub(crate) fn lookup<'a>(
         instance.task_id = id.to_string();
         Some((instance, task))
     });
-    // A new leader knows only the ids of a task until the task's agent reports. Meanwhile the cached instance stays valid.
+    // A new leader knows only the ids of a task until the task's agent reports. Meanwhile the
+    // cached instance stays valid.
     let unreported = request.cached.into_iter().take(INSTANCES_MAX).filter_map(|cached| {
         let task = locate(&cached.framework_id.as_str().into(), &cached.task_id.as_str().into())?;
         let is_valid = !task.is_described
@@ -75,7 +80,8 @@ pub(crate) fn lookup<'a>(
     select(published.and_then(|(_, name)| of_addresses(name)), running.chain(unreported))
 }
 
-/// Chooses the instances of an answer. Leaves out the tasks of silent agents, unless the answer would then be empty.
+/// Chooses the instances of an answer. Leaves out the tasks of silent agents, unless the answer
+/// would then be empty.
 fn select<'a>(
     fixed: Option<Instance>,
     tasks: impl Iterator<Item = (Instance, TaskLocation<'a>)>,
@@ -100,8 +106,9 @@ fn of_addresses(name: &Name) -> Option<Instance> {
     (!addresses.is_empty()).then(|| Instance { addresses, ports, ..Instance::default() })
 }
 
-/// Describes a task as the asking agent sees it. `declared` are the ports of its `DiscoveryInfo`, and `is_reachable` gets
-/// the name of a network and the task's address there. Returns `None` for a task without a network.
+/// Describes a task as the asking agent sees it. `declared` are the ports of its `DiscoveryInfo`,
+/// and `is_reachable` gets the name of a network and the task's address there. Returns `None` for a
+/// task without a network.
 fn of_task(
     task: &TaskLocation,
     declared: &[Port],
@@ -141,8 +148,8 @@ fn allocated_ports(task: &TaskLocation) -> Vec<Port> {
     numbers.map(|number| Port { number, ..Port::default() }).collect()
 }
 
-/// Returns the mapped host ports, and the declared ports that have no mapping. A declared port may give either number of
-/// a mapping. Only the mappings that are open on the address `agent` count.
+/// Returns the mapped host ports, and the declared ports that have no mapping. A declared port may
+/// give either number of a mapping. Only the mappings that are open on the address `agent` count.
 fn split_ports(
     networks: &[&NetworkInfo],
     declared: &[Port],

@@ -76,8 +76,8 @@ fn to_name(record: &StateRecord) -> Option<&Name> {
     }
 }
 
-/// Returns a framework for which the caller may act. As in SUBSCRIBE, that is any framework if frameworks need not
-/// authenticate.
+/// Returns a framework for which the caller may act. As in SUBSCRIBE, that is any framework if
+/// frameworks need not authenticate.
 fn framework_of<'a>(
     zones: &'a Zones,
     caller: Option<&str>,

@@ -44,7 +44,8 @@ impl TaskIndex {
         }
     }
 
-    /// Returns the tasks with this label. No task has the empty label, which stands for the zone itself.
+    /// Returns the tasks with this label. No task has the empty label, which stands for the zone
+    /// itself.
     pub(super) fn named<'a>(&'a self, label: &'a str) -> impl Iterator<Item = &'a TaskId> {
         let tasks = self.by_label.range((Arc::from(label), TaskId::from(""))..);
         tasks.map_while(move |(found, id)| (**found == *label && !label.is_empty()).then_some(id))

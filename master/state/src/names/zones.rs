@@ -1,8 +1,8 @@
 //! The frameworks of each zone, and the principal that owns it.
 //!
-//! Frameworks may share a name. The zone belongs to the principal that used the name first, for as long as that principal
-//! has a framework of this name. The owner is written to the log only when a second principal appears. A *bound* zone has
-//! a configured owner instead.
+//! Frameworks may share a name. The zone belongs to the principal that used the name first, for as
+//! long as that principal has a framework of this name. The owner is written to the log only when a
+//! second principal appears. A *bound* zone has a configured owner instead.
 //!
 //! A framework that only an agent has reported is a member of no zone.
 
@@ -70,7 +70,8 @@ struct Siblings {
 }
 
 impl Siblings {
-    /// Returns the frameworks that have names. A claim never adds names to the zone of an authenticated principal.
+    /// Returns the frameworks that have names. A claim never adds names to the zone of an
+    /// authenticated principal.
     fn trusted(&self) -> &BTreeSet<FrameworkId> {
         if self.authenticated.is_empty() { &self.unauthenticated } else { &self.authenticated }
     }
@@ -117,7 +118,8 @@ impl Zones {
         }
     }
 
-    /// Deletes the records of removed frameworks. The previous leader may have failed before it deleted them all.
+    /// Deletes the records of removed frameworks. The previous leader may have failed before it
+    /// deleted them all.
     pub(crate) fn remove_orphans(&self, records: &mut Records) {
         delete_where(records, keys::NAMES, |record| match &record.value {
             Some(Value::Name(name)) => !self.frameworks.contains_key(name.framework_id.as_str()),
@@ -152,7 +154,8 @@ impl Zones {
     ) -> Option<(&String, &BTreeSet<FrameworkId>)> {
         let members = self.members.get(zone).filter(|_| !RESERVED.contains(&zone))?;
         let (principal, siblings) = match (self.bound.get(zone), records.get(&keys::zone(zone))) {
-            // Anonymous schedulers, as in `mezzo dev`, can subscribe only if the masters require no authentication.
+            // Anonymous schedulers, as in `mezzo dev`, can subscribe only if the masters require no
+            // authentication.
             (Some(owner), _) => {
                 members.get_key_value(&**owner).or(members.get_key_value(ANONYMOUS))
             }

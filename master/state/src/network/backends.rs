@@ -13,7 +13,8 @@ use crate::names::{CANDIDATES_MAX, INSTANCES_MAX};
 /// The port of the entry for all other ports, and of the backends that keep the client's port.
 const ANY_PORT: u32 = 0;
 
-/// Addresses and ports. A silent agent counts only if all candidates are silent, because the fault may be the master's.
+/// Addresses and ports. A silent agent counts only if all candidates are silent, because the fault
+/// may be the master's.
 #[derive(Default)]
 struct Candidates {
     trusted: BTreeSet<(Ipv4Addr, u32)>,

@@ -1,4 +1,5 @@
-//! The index of the cluster names in published names. Each entry of `Name.cluster_names` is a *claim*.
+//! The index of the cluster names in published names. Each entry of `Name.cluster_names` is a
+//! *claim*.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -49,7 +50,8 @@ pub(super) struct Claims {
     /// Each claim under its name and its aliases, with its record and its position there.
     by_name: BTreeMap<(String, RecordKey, usize), Arc<Claim>>,
     by_task: BTreeSet<(TaskKey, RecordKey)>,
-    /// The frameworks that have published claims, and their zones. Only the claims of a zone's owner count.
+    /// The frameworks that have published claims, and their zones. Only the claims of a zone's
+    /// owner count.
     publishers: BTreeMap<FrameworkId, Option<ZoneOwner>>,
 }
 

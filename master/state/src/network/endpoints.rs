@@ -1,7 +1,9 @@
-//! The addresses and the liveness of the tasks that are on the cluster network or behind a cluster name.
+//! The addresses and the liveness of the tasks that are on the cluster network or behind a cluster
+//! name.
 //!
-//! Each address on the cluster network is a replicated record. A new leader therefore knows all backends and role
-//! addresses before any agent has reported, and drops them by the same rules as the old leader.
+//! Each address on the cluster network is a replicated record. A new leader therefore knows all
+//! backends and role addresses before any agent has reported, and drops them by the same rules as
+//! the old leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
@@ -196,8 +198,8 @@ fn endpoint(task: &TaskLocation, own: Option<Ipv4Addr>) -> Option<Endpoint> {
         TaskState::TaskStaging => !task.is_described,
         _ => false,
     };
-    // Frameworks publish container ports for these names, even if a CNI network has the name. At the host's address, such
-    // a port belongs to another program.
+    // Frameworks publish container ports for these names, even if a CNI network has the name. At
+    // the host's address, such a port belongs to another program.
     let has_container_ports =
         task.networks.iter().any(|network| is_cluster_network(network.name()));
     let address = match (own, task.agent_address) {

@@ -1,11 +1,12 @@
 //! A map that many readers follow, each at its own pace.
 //!
-//! The feed keeps only the latest change of each key, and a reader is only a [`Cursor`]. A slow reader therefore costs no
-//! memory, and skips the values that were replaced in the meantime.
+//! The feed keeps only the latest change of each key, and a reader is only a [`Cursor`]. A slow
+//! reader therefore costs no memory, and skips the values that were replaced in the meantime.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Number of removals that a feed remembers. A reader that has missed more removals must start again.
+/// Number of removals that a feed remembers. A reader that has missed more removals must start
+/// again.
 const REMOVALS_MAX: usize = if cfg!(test) { 4 } else { 4096 };
 
 /// A map in the order of its changes.

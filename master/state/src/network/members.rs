@@ -99,13 +99,15 @@ impl Members {
         Ok(())
     }
 
-    /// Forgets the report of an agent that is no longer connected. Returns whether there was such a report.
+    /// Forgets the report of an agent that is no longer connected. Returns whether there was such a
+    /// report.
     pub(super) fn remove_disconnected(&mut self, cluster: &dyn Cluster, id: &AgentId) -> bool {
         let is_connected = cluster.agent(id).is_some_and(|agent| agent.is_connected);
         !is_connected && self.by_agent.remove(id).is_some()
     }
 
-    /// Checks the ranges that the `new` settings add against the routes and the address of each agent.
+    /// Checks the ranges that the `new` settings add against the routes and the address of each
+    /// agent.
     pub(super) fn check_routes(
         &self,
         cluster: &dyn Cluster,

@@ -61,8 +61,9 @@ impl Pool {
         self.released.last().map_or(ASSIGNED, |(released, _)| *released) + 1
     }
 
-    /// Skips at least half of the addresses after the last known address, if the registry was ever restored. The first of
-    /// them may have been assigned after the backup. Each restore of the same backup skips another number.
+    /// Skips at least half of the addresses after the last known address, if the registry was ever
+    /// restored. The first of them may have been assigned after the backup. Each restore of the
+    /// same backup skips another number.
     pub(super) fn skip_lost(&mut self, restored_revision: u64) {
         if restored_revision == 0 {
             return;
@@ -75,7 +76,8 @@ impl Pool {
         self.cursor = end + rest / 2 + jitter;
     }
 
-    /// Returns an address that was never assigned, and that depends on `key` rather than on the order of calls.
+    /// Returns an address that was never assigned, and that depends on `key` rather than on the
+    /// order of calls.
     pub(super) fn unused_for(&self, key: &str) -> Option<u32> {
         // FNV-1a, because the result must be the same in all releases.
         let mut hash = 0x811c_9dc5_u32;

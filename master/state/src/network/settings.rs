@@ -15,8 +15,8 @@ use crate::error::at_most;
 use crate::keys;
 use crate::records::{Records, put};
 
-/// The stable addresses of a local network. No packet carries a stable address, so reserved addresses (RFC 1112) will
-/// do, and they hide no host of a VPN.
+/// The stable addresses of a local network. No packet carries a stable address, so reserved
+/// addresses (RFC 1112) will do, and they hide no host of a VPN.
 const LOCAL_STABLE_RANGE: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(240, 207, 0, 0), 16);
 /// Maximum number of ranges for literal VIPs. Every agent gets the list.
 const VIP_RANGES_MAX: usize = 32;

@@ -14,7 +14,8 @@ use crate::names::ZoneOwner;
 /// Number of backends that fit into an agent's map by default.
 const BACKEND_CAPACITY: usize = 1 << 18;
 
-/// The usage of each principal. A principal may have a quarter of a capacity, and all principals together half.
+/// The usage of each principal. A principal may have a quarter of a capacity, and all principals
+/// together half.
 #[derive(Debug, Default)]
 pub(super) struct Shares {
     addresses: Budget<String>,
@@ -46,7 +47,8 @@ impl Shares {
         }
     }
 
-    /// Charges the backends of `entry`, and drops those beyond the share. A port without backends counts as one backend.
+    /// Charges the backends of `entry`, and drops those beyond the share. A port without backends
+    /// counts as one backend.
     pub(super) fn fit(
         &mut self,
         owner: &ZoneOwner,

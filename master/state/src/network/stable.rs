@@ -1,8 +1,8 @@
 //! The stable address of each cluster name that asks for one.
 //!
-//! The record of a released address stays until the address is reused. An app that is removed and created again thus
-//! gets the address that its clients already know. A new address is derived from the name, so this nearly always holds
-//! even if a restore has lost the record.
+//! The record of a released address stays until the address is reused. An app that is removed and
+//! created again thus gets the address that its clients already know. A new address is derived from
+//! the name, so this nearly always holds even if a restore has lost the record.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;

@@ -1,7 +1,8 @@
 //! The subnet of each agent.
 //!
-//! An agent keeps its subnet for as long as it is in the registry and not gone, because its tasks may still run. The
-//! record of a released subnet stays, so that a machine that returns gets the same subnet.
+//! An agent keeps its subnet for as long as it is in the registry and not gone, because its tasks
+//! may still run. The record of a released subnet stays, so that a machine that returns gets the
+//! same subnet.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -22,7 +23,8 @@ use crate::records::{Records, delete, put};
 
 /// Maximum number of subnets for one host name, so that one machine cannot use up the range.
 const HOST_SUBNETS_MAX: usize = 16;
-/// Lower bound of a peer's MTU. The smallest MTU applies to all machines, so one agent could otherwise stall them all.
+/// Lower bound of a peer's MTU. The smallest MTU applies to all machines, so one agent could
+/// otherwise stall them all.
 const MTU_MIN: u32 = 1280;
 
 #[derive(Debug)]
@@ -215,8 +217,8 @@ pub(super) fn is_remote(agent: &AgentIdentity) -> bool {
     agent.peer.is_some_and(|peer| !peer.is_loopback())
 }
 
-/// Returns whether `agent` has replaced the agent of a record with its host name. Machines may share a host name, so the
-/// address or the bridge must match too.
+/// Returns whether `agent` has replaced the agent of a record with its host name. Machines may
+/// share a host name, so the address or the bridge must match too.
 fn is_heir(
     cluster: &dyn Cluster,
     agent: &AgentIdentity,

@@ -1,4 +1,5 @@
-//! The indexes of an enabled network, and the order of their updates: claims, then tasks, then stable addresses.
+//! The indexes of an enabled network, and the order of their updates: claims, then tasks, then
+//! stable addresses.
 
 use std::collections::BTreeSet;
 use std::mem::take;
@@ -75,7 +76,8 @@ impl Tables {
         }
     }
 
-    /// Updates everything but the subnets. `stale_records` are the keys of the changed published names.
+    /// Updates everything but the subnets. `stale_records` are the keys of the changed published
+    /// names.
     pub(super) fn refresh(
         &mut self,
         records: &mut Records,

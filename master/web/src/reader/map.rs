@@ -11,7 +11,8 @@ use crate::cluster::{Agent, AgentState};
 use crate::content::{Amounts, shortened};
 use crate::query::Filter;
 
-/// Maximum number of cells, about one screen. In a larger cluster, neighbouring agents share a cell.
+/// Maximum number of cells, about one screen. In a larger cluster, neighbouring agents share a
+/// cell.
 const CELLS_MAX: usize = 256;
 /// Maximum number of tasks that the map shows one by one.
 const TASKS_MAX: usize = 2000;

@@ -19,7 +19,8 @@ const EVENTS_SHOWN: usize = 30;
 const FULL_PERCENT: f64 = 95.0;
 /// Maximum number of suspect agents that each get their own line. More agents are only counted.
 const SUSPECTS_NAMED_MAX: usize = 3;
-/// Maximum number of lines for the problems that agents report, because an agent chooses the names of its networks.
+/// Maximum number of lines for the problems that agents report, because an agent chooses the names
+/// of its networks.
 const PROBLEM_KINDS_MAX: usize = 5;
 
 type AgentCounts = BTreeMap<AgentState, usize>;
@@ -147,7 +148,8 @@ fn held_spares(agents: &[Arc<dyn Agent>]) -> Option<Notice> {
     })
 }
 
-/// Returns a line for each kind of problem. The line leads to the first affected agent, whose page has the remedy.
+/// Returns a line for each kind of problem. The line leads to the first affected agent, whose page
+/// has the remedy.
 fn machine_problems(agents: &[Arc<dyn Agent>]) -> impl Iterator<Item = Notice> {
     let mut by_kind = BTreeMap::new();
     for agent in agents {

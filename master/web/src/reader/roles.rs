@@ -89,7 +89,8 @@ fn subscribed(roles: &Roles) -> impl Iterator<Item = &Role> {
     roles.values().filter(|role| !role.frameworks.is_empty())
 }
 
-/// Returns the role with frameworks that has the lowest weighted share, compared from the top level down.
+/// Returns the role with frameworks that has the lowest weighted share, compared from the top level
+/// down.
 fn next_role<'a>(reader: &Reader<'_>, roles: &'a Roles) -> Option<&'a str> {
     let shares = |role: &Role| {
         let mut path =
@@ -105,8 +106,9 @@ fn next_role<'a>(reader: &Reader<'_>, roles: &'a Roles) -> Option<&'a str> {
         .map(|(_, name)| name)
 }
 
-/// Returns the fraction of the cluster that a framework gets if all frameworks want more, ignoring quotas. Sibling
-/// roles divide their parent's share by weight. The parent's own frameworks count as one more sibling.
+/// Returns the fraction of the cluster that a framework gets if all frameworks want more, ignoring
+/// quotas. Sibling roles divide their parent's share by weight. The parent's own frameworks count
+/// as one more sibling.
 pub(super) fn fair_share(roles: &Roles, framework: &str) -> f64 {
     let weight = |name: &str| roles.get(name).map_or(1.0, |role| role.weight);
     let mut divisors: HashMap<&str, f64> =

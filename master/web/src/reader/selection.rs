@@ -1,4 +1,5 @@
-//! Selects the rows of a window. Only these rows are sorted completely, and only these rows are built.
+//! Selects the rows of a window. Only these rows are sorted completely, and only these rows are
+//! built.
 
 use std::cmp::Ordering;
 
@@ -46,8 +47,9 @@ impl SortKey<'_> {
 }
 
 impl<R: Serialize> Selection<R> {
-    /// Selects from the `items` that match the window's filter. `key` returns an item's value in a column, and its
-    /// id. The id orders equal values, so that rows keep their places between updates.
+    /// Selects from the `items` that match the window's filter. `key` returns an item's value in a
+    /// column, and its id. The id orders equal values, so that rows keep their places between
+    /// updates.
     pub(super) fn new<'a, T: 'a, Id: Ord>(
         window: &Window,
         items: impl IntoIterator<Item = &'a T>,

@@ -1,8 +1,9 @@
 //! The visible tasks that match a filter.
 //!
-//! Each page of tasks has a *summary* for the filter: the number of matching tasks, and the range of their start times.
-//! A summary is reused until its page changes. The summaries give the total, and identify the few pages that can hold
-//! the newest or oldest tasks. The master therefore needs no index, which would slow down every launch.
+//! Each page of tasks has a *summary* for the filter: the number of matching tasks, and the range
+//! of their start times. A summary is reused until its page changes. The summaries give the total,
+//! and identify the few pages that can hold the newest or oldest tasks. The master therefore needs
+//! no index, which would slow down every launch.
 
 use std::cmp::{Ordering, max_by, min_by};
 use std::collections::VecDeque;
@@ -105,7 +106,8 @@ impl<'a> TaskList<'a> {
             if newest_first { right.total_cmp(left) } else { left.total_cmp(right) }
         };
         let best = |summary: &Summary| if newest_first { summary.newest } else { summary.oldest };
-        // Each of the best `count` pages has a task that is not behind `limit`, so no task behind it is needed.
+        // Each of the best `count` pages has a task that is not behind `limit`, so no task behind
+        // it is needed.
         let mut times = Vec::from_iter(self.pages.iter().map(|(_, _, summary)| best(summary)));
         let (_, limit, _) = times.select_nth_unstable_by(count, compare);
         let is_needed = |time: f64| compare(&time, limit).is_le();
@@ -138,12 +140,14 @@ impl<'a> TaskList<'a> {
     }
 }
 
-/// Returns the value by which tasks are sorted by time. A task without a status counts as the newest task.
+/// Returns the value by which tasks are sorted by time. A task without a status counts as the
+/// newest task.
 pub(super) fn start_order(task: &dyn Task) -> f64 {
     task.started_at().unwrap_or(f64::INFINITY)
 }
 
-/// Reads only the fields that the filter uses, because each field has to be found in the encoded task.
+/// Reads only the fields that the filter uses, because each field has to be found in the encoded
+/// task.
 fn matches(filter: &Filter, task: &dyn Task) -> bool {
     let Filter { text, state, agent_id, id_prefix, name, pod, .. } = filter;
     let has_state = match state.0.as_str() {

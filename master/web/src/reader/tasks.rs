@@ -13,8 +13,8 @@ use crate::cluster::{AgentState, Task};
 use crate::content::{Amounts, Labels, shortened};
 use crate::query::{Column, Ids, Window};
 
-/// Maximum number of tasks that are sorted by another column than the start time. Such an order needs a visit to
-/// every task for each update.
+/// Maximum number of tasks that are sorted by another column than the start time. Such an order
+/// needs a visit to every task for each update.
 const SORTED_MAX: usize = 20_000;
 /// Maximum number of ports in a row. A task can hold thousands of ports.
 const PORTS_MAX: usize = 8;
@@ -129,7 +129,8 @@ fn row(reader: &Reader<'_>, (framework, task): Found<'_>) -> TaskRow {
     }
 }
 
-/// Returns the time of the agent's last answer, if that agent is suspect and the task may still be running.
+/// Returns the time of the agent's last answer, if that agent is suspect and the task may still be
+/// running.
 fn silent_since(reader: &Reader<'_>, task: &dyn Task) -> Option<f64> {
     let agent = reader.cluster.agent(task.agent_id())?;
     (agent.state() == AgentState::Suspect && !is_terminal(task.state())).then(|| agent.since())

@@ -65,8 +65,8 @@ pub(super) fn select(reader: &Reader<'_>, window: &Window) -> Selection<VolumeRo
     selection
 }
 
-/// Returns the end of each volume's last remembered task, by row key. Decodes only the tasks of the agents that have an
-/// unused volume in `rows`.
+/// Returns the end of each volume's last remembered task, by row key. Decodes only the tasks of the
+/// agents that have an unused volume in `rows`.
 fn last_uses(reader: &Reader<'_>, rows: &[VolumeRow]) -> HashMap<String, f64> {
     let unused = rows.iter().filter(|row| row.state == VolumeState::Unused);
     let agents: HashSet<&str> = unused.map(|row| row.agent_id.as_str()).collect();

@@ -120,11 +120,12 @@ impl Table {
         self.apps.values().flat_map(|app| &app.rules).flat_map(|rule| &rule.backends)
     }
 
-    /// Returns the backends that have left the routes but still have requests. During the drain, the backends of the
-    /// routes count too.
+    /// Returns the backends that have left the routes but still have requests. During the drain,
+    /// the backends of the routes count too.
     pub(crate) fn busy_backends(&mut self, is_draining: bool) -> BTreeSet<String> {
         let router = &self.router;
-        // Tokio would otherwise make this task yield after 128 backends, and the rest would seem busy.
+        // Tokio would otherwise make this task yield after 128 backends, and the rest would seem
+        // busy.
         let is_busy =
             |backend: &String| unconstrained(router.idle(backend)).now_or_never().is_none();
         self.retired.retain(is_busy);

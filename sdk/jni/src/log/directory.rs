@@ -9,7 +9,8 @@ use super::LogError;
 
 const NAME_FILE: &str = "mezzo-log";
 
-/// Returns the name of the log that was opened in `path` before, if any. Fails if `path` has the data of libmesos.
+/// Returns the name of the log that was opened in `path` before, if any. Fails if `path` has the
+/// data of libmesos.
 pub(super) fn read_name(path: &Path) -> Result<Option<String>, LogError> {
     let failed = |error| LogError::Directory { path: path.to_owned(), error };
     std::fs::create_dir_all(path).map_err(failed)?;

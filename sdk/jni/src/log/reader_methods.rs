@@ -1,4 +1,5 @@
-//! The native methods of `Log.Reader`. A reader has no state, because each read goes to the leading master.
+//! The native methods of `Log.Reader`. A reader has no state, because each read goes to the leading
+//! master.
 
 use jni::objects::JObject;
 use jni::strings::JNIStr;

@@ -25,7 +25,8 @@ pub(super) struct Bounds {
     pub(super) beginning: u64,
     #[prost(fixed64, required, tag = 2)]
     pub(super) ending: u64,
-    /// The first position whose key may still exist. It lags behind `beginning` during a long truncation.
+    /// The first position whose key may still exist. It lags behind `beginning` during a long
+    /// truncation.
     #[prost(fixed64, required, tag = 3)]
     pub(super) oldest_key: u64,
 }

@@ -1,7 +1,8 @@
 //! The only writer of a log.
 //!
-//! Each write also changes the log's writer key, provided that the key still has the version of this writer's previous
-//! write. A new writer changes the key unconditionally, so the masters refuse all later writes of its predecessors.
+//! Each write also changes the log's writer key, provided that the key still has the version of
+//! this writer's previous write. A new writer changes the key unconditionally, so the masters
+//! refuse all later writes of its predecessors.
 
 use mezzo_sdk::state::{Batch, StateError};
 use prost::Message;
@@ -10,10 +11,12 @@ use uuid::Uuid;
 use super::LogError;
 use super::store::{Bounds, Store, check_position};
 
-/// Number of entries that one write of a truncation deletes. It keeps the write far below the masters' size limit.
+/// Number of entries that one write of a truncation deletes. It keeps the write far below the
+/// masters' size limit.
 const DELETIONS_PER_WRITE: u64 = 256;
 
-/// Drop a writer after a failed or cancelled call, because the call may or may not have taken effect.
+/// Drop a writer after a failed or cancelled call, because the call may or may not have taken
+/// effect.
 pub(super) struct Writer {
     store: Store,
     bounds: Bounds,
@@ -36,8 +39,9 @@ impl Writer {
         Ok(self.bounds.ending)
     }
 
-    /// Removes the entries before `to`, and returns the position of the truncation. The first write hides all these
-    /// entries. If a later write fails, the next truncation deletes the remaining keys.
+    /// Removes the entries before `to`, and returns the position of the truncation. The first write
+    /// hides all these entries. If a later write fails, the next truncation deletes the remaining
+    /// keys.
     pub(super) async fn truncate(&mut self, to: u64) -> Result<u64, LogError> {
         self.bounds.ending += 1;
         check_position(to, 0, self.bounds.ending)?;
@@ -62,7 +66,8 @@ impl Writer {
             self.version,
         );
         self.version = match store.namespace.write(batch).await {
-            // A write that is repeated after a failover conflicts with itself if its first attempt was stored.
+            // A write that is repeated after a failover conflicts with itself if its first attempt
+            // was stored.
             Err(StateError::Conflict { key, .. }) => {
                 let latest = store.namespace.get(key).await?;
                 latest.filter(|latest| latest.value == write_id).ok_or(LogError::Replaced)?.version

@@ -22,7 +22,8 @@ const HANDLE_FIELD: &JNIStr = jni_str!("__writer");
 /// `None` once the writer has failed.
 type Handle = Arc<Mutex<Option<Writer>>>;
 
-/// Takes over the log. The constructor declares no exception, so as in libmesos only the writes report a failure.
+/// Takes over the log. The constructor declares no exception, so as in libmesos only the writes
+/// report a failure.
 #[jni_mangle("org.apache.mesos.Log$Writer")]
 pub fn initialize(
     env: EnvUnowned,
@@ -93,7 +94,8 @@ fn write<'a>(
     limit: Duration,
     call: impl AsyncFnOnce(&mut Writer) -> std::result::Result<u64, LogError>,
 ) -> Result<JObject<'a>> {
-    // SAFETY: As in `initialize`. The object is reachable, so it cannot be finalized before the clone is made.
+    // SAFETY: As in `initialize`. The object is reachable, so it cannot be finalized before the
+    // clone is made.
     let handle = unsafe { env.get_rust_field::<_, _, Handle>(this, HANDLE_FIELD) }?.clone();
     let written = wait(limit, async {
         let mut slot = handle.lock().await;

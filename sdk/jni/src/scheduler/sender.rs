@@ -1,4 +1,5 @@
-//! Sends a scheduler's calls. The Java API returns no results, so failed launches must become status updates.
+//! Sends a scheduler's calls. The Java API returns no results, so failed launches must become
+//! status updates.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -16,7 +16,8 @@ use crate::callback::Callback;
 use crate::driver::Callbacks;
 use crate::error::{Result, warn};
 
-/// The driver waits for its first master forever, as Mesos' driver does, and prints the reason about this often.
+/// The driver waits for its first master forever, as Mesos' driver does, and prints the reason
+/// about this often.
 const WARNING_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) struct Subscription {
@@ -28,8 +29,8 @@ pub(super) struct Subscription {
     dropped_state: TaskState,
     /// Updates for launches that have certainly failed.
     local_updates: VecDeque<v1::TaskStatus>,
-    /// Tasks whose launch was in flight when the connection broke. The driver reconciles them, because some frameworks,
-    /// such as Spark, never reconcile and would wait forever.
+    /// Tasks whose launch was in flight when the connection broke. The driver reconciles them,
+    /// because some frameworks, such as Spark, never reconcile and would wait forever.
     unconfirmed: HashMap<v1::TaskId, Option<v1::AgentId>>,
 }
 

@@ -1,5 +1,5 @@
-//! Calls that manage the container images stored on an agent. They are Mezzo extensions: they require gRPC, and the
-//! caller needs the permission `prune_images`.
+//! Calls that manage the container images stored on an agent. They are Mezzo extensions: they
+//! require gRPC, and the caller needs the permission `prune_images`.
 
 use mezzo_access::AuthChannel;
 
@@ -20,8 +20,9 @@ impl Agent {
         Ok(answer.map_err(|status| self.status_error("ListImages", status))?.into_inner().images)
     }
 
-    /// Pulls the current version of an image and returns its digest. While the pull advances, calls `progress` with a
-    /// human-readable status message about twice a second. Dropping the future cancels the pull.
+    /// Pulls the current version of an image and returns its digest. While the pull advances, calls
+    /// `progress` with a human-readable status message about twice a second. Dropping the future
+    /// cancels the pull.
     ///
     /// # Errors
     /// Returns an [`OperatorError`] if the agent cannot pull the image or the connection is lost.
@@ -55,8 +56,8 @@ impl Agent {
         answer.map(drop).map_err(|status| self.status_error("RemoveImage", status))
     }
 
-    /// Removes all images and cached files that no container uses, except the images named in `excluded`. With Mesos, use
-    /// [`prune_images`](Self::prune_images).
+    /// Removes all images and cached files that no container uses, except the images named in
+    /// `excluded`. With Mesos, use [`prune_images`](Self::prune_images).
     ///
     /// # Errors
     /// Returns an [`OperatorError`] if the agent refuses the call or the connection is lost.

@@ -9,7 +9,8 @@ impl Agent {
     /// Returns the state of the agent's plugins.
     ///
     /// # Errors
-    /// Returns an [`OperatorError`] if the caller lacks the permission `view_flags`, or the connection is lost.
+    /// Returns an [`OperatorError`] if the caller lacks the permission `view_flags`, or the
+    /// connection is lost.
     pub async fn plugins(&self) -> Result<Vec<PluginStatus>, OperatorError> {
         let answer =
             PluginsClient::new(self.channel("ListPlugins")?).list(ListPluginsRequest {}).await;

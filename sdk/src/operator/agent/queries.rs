@@ -128,8 +128,8 @@ impl Agent {
     }
 
     /// Lists a directory, sorted by name. `path` is a Mesos virtual path; a sandbox is at
-    /// `/frameworks/FRAMEWORK/executors/EXECUTOR/runs/latest`. If the directory does not exist, returns an error for
-    /// which `is_not_found` is true.
+    /// `/frameworks/FRAMEWORK/executors/EXECUTOR/runs/latest`. If the directory does not exist,
+    /// returns an error for which `is_not_found` is true.
     pub async fn list_files(
         &self,
         path: impl Into<String>,

@@ -16,11 +16,12 @@ use crate::v1::agent::{
 };
 
 const CALL_NAME: &str = "the session";
-/// Maximum size of the data in one request. Daemons need not reserve memory for a message of this size.
+/// Maximum size of the data in one request. Daemons need not reserve memory for a message of this
+/// size.
 const CHUNK_BYTES: usize = 32 << 10;
 
-/// The sending half of a session. Its methods wait while the command does not read, and do nothing after the session has
-/// ended.
+/// The sending half of a session. Its methods wait while the command does not read, and do nothing
+/// after the session has ended.
 #[derive(Debug, Clone)]
 pub struct SessionInput(mpsc::Sender<Message>);
 
@@ -32,8 +33,8 @@ pub struct SessionOutput {
 }
 
 impl Agent {
-    /// Starts a session in a running task. Dropping both halves kills the processes that the session started. A Mezzo
-    /// extension that requires gRPC.
+    /// Starts a session in a running task. Dropping both halves kills the processes that the
+    /// session started. A Mezzo extension that requires gRPC.
     ///
     /// ```no_run
     /// # use mezzo_sdk::{Agent, OperatorError, v1};
@@ -106,7 +107,8 @@ impl SessionOutput {
     /// Returns the next message. `Exited` is the last message. Cancel-safe.
     ///
     /// # Errors
-    /// Returns an [`OperatorError`] if the agent refuses the session, or the stream ends before `Exited`.
+    /// Returns an [`OperatorError`] if the agent refuses the session, or the stream ends before
+    /// `Exited`.
     pub async fn next(&mut self) -> Result<session_response::Message, OperatorError> {
         loop {
             let response = self.responses.message().await;

@@ -6,7 +6,8 @@ use crate::v1::agent::volumes_client::VolumesClient;
 use crate::v1::agent::{ListVolumesRequest, RemoveVolumeRequest, StoredVolume};
 
 impl Agent {
-    /// Returns the persistent and named volumes of the roles that the caller may view, with their usage.
+    /// Returns the persistent and named volumes of the roles that the caller may view, with their
+    /// usage.
     ///
     /// # Errors
     /// Returns an [`OperatorError`] if the agent refuses the call or the connection is lost.
@@ -16,11 +17,12 @@ impl Agent {
         Ok(answer.map_err(|status| self.status_error("ListVolumes", status))?.into_inner().volumes)
     }
 
-    /// Deletes a named volume with its data. For a persistent volume, use [`crate::Master::destroy_volumes`].
+    /// Deletes a named volume with its data. For a persistent volume, use
+    /// [`crate::Master::destroy_volumes`].
     ///
     /// # Errors
-    /// Returns an [`OperatorError`] if the volume is unknown or in use, the caller lacks the permission
-    /// `destroy_volumes`, or the connection is lost.
+    /// Returns an [`OperatorError`] if the volume is unknown or in use, the caller lacks the
+    /// permission `destroy_volumes`, or the connection is lost.
     pub async fn remove_named_volume(&self, role: &str, name: &str) -> Result<(), OperatorError> {
         let request = RemoveVolumeRequest { role: role.to_owned(), name: name.to_owned() };
         let answer = VolumesClient::new(self.channel("RemoveVolume")?).remove(request).await;

@@ -16,15 +16,17 @@ use crate::v1::master::{IssueAgentTokenRequest, IssueAgentTokenResponse};
 
 const TOKEN_CALL_NAME: &str = "IssueAgentToken";
 
-/// Time after which the direct connection is tried. It exceeds the master's timeout for connecting to an agent.
+/// Time after which the direct connection is tried. It exceeds the master's timeout for connecting
+/// to an agent.
 const RELAY_TIMEOUT: Duration = Duration::from_secs(8);
 
 impl Master {
-    /// Connects to an agent that [`agents`](Self::agents) lists, through the leading master. Calls have this client's
-    /// permissions, and the agent never sees its credential or token. Connect again after a call
-    /// [is lost](OperatorError::is_lost), because the leader may have changed.
+    /// Connects to an agent that [`agents`](Self::agents) lists, through the leading master. Calls
+    /// have this client's permissions, and the agent never sees its credential or token. Connect
+    /// again after a call [is lost](OperatorError::is_lost), because the leader may have changed.
     ///
-    /// Falls back to [`agent_directly`](Self::agent_directly) if the master is unavailable, or cannot use the agent.
+    /// Falls back to [`agent_directly`](Self::agent_directly) if the master is unavailable, or
+    /// cannot use the agent.
     ///
     /// # Errors
     /// Returns an [`OperatorError`] if both ways fail.
@@ -39,15 +41,16 @@ impl Master {
         self.agent_directly(agent).await.map_err(|error| refusal.unwrap_or(error))
     }
 
-    /// Like [`agent`](Self::agent), but without the fallback and its timeout. Returns `None` if no leader can be reached
-    /// over gRPC.
+    /// Like [`agent`](Self::agent), but without the fallback and its timeout. Returns `None` if no
+    /// leader can be reached over gRPC.
     pub async fn agent_over_relay(
         &self,
         agent: &get_agents::Agent,
     ) -> Option<Result<Agent, OperatorError>> {
         let Backend::Grpc(leader) = &self.backend else { return None };
         let id = HeaderValue::try_from(&agent.agent_info.id.as_ref()?.value).ok()?;
-        // Find the leader. Then open another connection to it, so that an unread stream cannot block other calls.
+        // Find the leader. Then open another connection to it, so that an unread stream cannot
+        // block other calls.
         self.send_query(v1::master::call::Type::GetHealth).await.ok()?;
         let mut target = leader.target();
         target.identity =
@@ -56,7 +59,8 @@ impl Master {
         Some(Agent::over_relay(agent_addresses(agent).into_iter().next()?, channel).await)
     }
 
-    /// Connects over gRPC to the agent's own port, which keeps large transfers away from the master.
+    /// Connects over gRPC to the agent's own port, which keeps large transfers away from the
+    /// master.
     ///
     /// The agent never sees the caller's credential or token, because a compromised agent could use
     /// it for the whole cluster. Instead, the leading master issues a token that is valid for a few
@@ -74,15 +78,16 @@ impl Master {
                 let token = self.agent_token(id).await?;
                 self.identity.with_auth_header(AuthHeader::from(token))
             }
-            // The identity has no password or token that the agent could steal, so use it unchanged. A TLS client
-            // certificate is safe to present, because the agent does not learn its private key.
+            // The identity has no password or token that the agent could steal, so use it
+            // unchanged. A TLS client certificate is safe to present, because the agent does not
+            // learn its private key.
             None => self.identity.clone(),
         };
         Ok(Agent::connect_any(&identity, &agent_addresses(agent)).await?)
     }
 
-    /// Requests a short-lived token from the leading master, with which this client authenticates to the agent. Returns
-    /// `None` if the masters do not authenticate this client.
+    /// Requests a short-lived token from the leading master, with which this client authenticates
+    /// to the agent. Returns `None` if the masters do not authenticate this client.
     async fn agent_token(
         &self,
         agent_id: v1::AgentId,

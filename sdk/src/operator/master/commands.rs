@@ -67,8 +67,8 @@ impl Master {
         .await
     }
 
-    /// Unreserves resources on an agent. If they have a stack of refined reservations, removes only the last
-    /// reservation.
+    /// Unreserves resources on an agent. If they have a stack of refined reservations, removes only
+    /// the last reservation.
     pub async fn unreserve_resources(
         &self,
         agent_id: v1::AgentId,
@@ -238,8 +238,8 @@ impl Master {
         .await
     }
 
-    /// Sets the quota guarantees and limits of the given roles. `force` skips the check that the cluster has enough
-    /// resources for the guarantees.
+    /// Sets the quota guarantees and limits of the given roles. `force` skips the check that the
+    /// cluster has enough resources for the guarantees.
     pub async fn update_quota(
         &self,
         configs: impl IntoIterator<Item = v1::quota::QuotaConfig>,
@@ -277,7 +277,8 @@ impl Master {
         .await
     }
 
-    /// Sets a quota with SET_QUOTA, the call that Mesos used before 1.9. The guarantee is also the limit.
+    /// Sets a quota with SET_QUOTA, the call that Mesos used before 1.9. The guarantee is also the
+    /// limit.
     #[deprecated = "use update_quota, available since Mesos 1.9"]
     #[expect(deprecated, reason = "this method wraps the deprecated call")]
     pub async fn set_quota(&self, request: v1::quota::QuotaRequest) -> Result<(), OperatorError> {

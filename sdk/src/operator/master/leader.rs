@@ -18,22 +18,24 @@ use crate::error::ConnectError;
 use crate::link::leader_of;
 use crate::v1::master::operator_client::OperatorClient;
 
-/// Time in which the last responses of a former leader can still arrive, such as its response to a handover.
+/// Time in which the last responses of a former leader can still arrive, such as its response to a
+/// handover.
 const HANDOVER_WAIT: Duration = Duration::from_secs(2);
 
 const REPLACED: &str = "another master has become the leader";
 
 type Answer<T> = Result<Response<T>, Status>;
 
-/// The handling of a call that is pending when its master is replaced. That master may have executed the call.
+/// The handling of a call that is pending when its master is replaced. That master may have
+/// executed the call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum OnFailover {
     /// Fail, unless the answer still arrives.
     Fail,
     /// Send the call to the new leader.
     Repeat,
-    /// Fail at once, and try no other master. Only an answer tells the term, so a call that waits long would not notice
-    /// the loss of the new leader.
+    /// Fail at once, and try no other master. Only an answer tells the term, so a call that waits
+    /// long would not notice the loss of the new leader.
     Abandon,
 }
 
@@ -65,8 +67,8 @@ impl Leader {
         *self.current.lock() = Arc::new(connection);
     }
 
-    /// Replaces a broken TLS channel. The channel would reconnect by itself, but with the client certificate of its first
-    /// connection, which may have expired since.
+    /// Replaces a broken TLS channel. The channel would reconnect by itself, but with the client
+    /// certificate of its first connection, which may have expired since.
     async fn reconnect(&self) {
         let target = self.target();
         if target.identity.is_encrypted()
@@ -87,13 +89,15 @@ impl Leader {
         .await
     }
 
-    /// Sends a call. If the master is unreachable or not the leader, retries the call at the leader that the master
-    /// names, or at the other masters in turn. The retry is safe, because the call was not executed.
+    /// Sends a call. If the master is unreachable or not the leader, retries the call at the leader
+    /// that the master names, or at the other masters in turn. The retry is safe, because the call
+    /// was not executed.
     pub async fn call_leader<T, A: Future<Output = Answer<T>>>(
         &self,
         call: impl Fn(AuthChannel) -> A,
     ) -> Answer<T> {
-        // Boxed, because a function with many calls would otherwise overflow its stack in a debug build.
+        // Boxed, because a function with many calls would otherwise overflow its stack in a debug
+        // build.
         Box::pin(self.call(OnFailover::Fail, call)).await
     }
 
@@ -133,8 +137,8 @@ impl Leader {
         mut refusal: Status,
         call: impl Fn(AuthChannel) -> A,
     ) -> Answer<T> {
-        // If looking up the other masters fails, return the first master's error, which tells the user more than the
-        // lookup error.
+        // If looking up the other masters fails, return the first master's error, which tells the
+        // user more than the lookup error.
         let Ok(candidates) = self.detector.candidates().await else { return Err(refusal) };
         let mut search = Search::single_round(candidates);
         search.refused(likely_leader);
@@ -189,8 +193,8 @@ fn term_of<T>(answer: &Answer<T>) -> Option<Term> {
     Term::from_headers(answer.as_ref().ok()?.metadata().as_ref())
 }
 
-/// Returns whether the call was certainly not executed, because the master is a follower or could not be reached. After
-/// any other transport failure, the call may have been executed.
+/// Returns whether the call was certainly not executed, because the master is a follower or could
+/// not be reached. After any other transport failure, the call may have been executed.
 fn is_refusal(status: &Status) -> bool {
     let is_connect_error = std::iter::successors(status.source(), |error| (*error).source())
         .any(|error| error.is::<tonic::ConnectError>());

@@ -1,4 +1,5 @@
-//! List calls. Over gRPC the response is streamed in chunks or read in pages, which bounds the message size.
+//! List calls. Over gRPC the response is streamed in chunks or read in pages, which bounds the
+//! message size.
 
 use mezzo_access::AuthChannel;
 use tonic::{Response as GrpcResponse, Status};
@@ -9,12 +10,14 @@ use crate::v1::master::operator_client::OperatorClient;
 use crate::v1::master::{Call, ListPageRequest, ListPageResponse, Response, call};
 
 impl Master {
-    /// Returns one page of the response to GET_TASKS, GET_FRAMEWORKS or GET_AGENTS. Pass an empty `page_token` for the
-    /// first page, then each page's `next_page_token` until that token is empty. A `page_size` of 0 selects the master's
-    /// default. A Mezzo extension that requires gRPC.
+    /// Returns one page of the response to GET_TASKS, GET_FRAMEWORKS or GET_AGENTS. Pass an empty
+    /// `page_token` for the first page, then each page's `next_page_token` until that token is
+    /// empty. A `page_size` of 0 selects the master's default. A Mezzo extension that requires
+    /// gRPC.
     ///
     /// # Errors
-    /// Returns an [`OperatorError`] if `query` is another call, the token is invalid or the connection is lost.
+    /// Returns an [`OperatorError`] if `query` is another call, the token is invalid or the
+    /// connection is lost.
     pub async fn list_page(
         &self,
         query: call::Type,
@@ -32,8 +35,8 @@ impl Master {
         answer.map(GrpcResponse::into_inner).map_err(|status| self.status_error("ListPage", status))
     }
 
-    /// Sends a query that returns a list, such as GET_TASKS, and merges the streamed chunks into one response. Uses an
-    /// ordinary non-streaming call over HTTP.
+    /// Sends a query that returns a list, such as GET_TASKS, and merges the streamed chunks into
+    /// one response. Uses an ordinary non-streaming call over HTTP.
     pub(super) async fn list(&self, query: call::Type) -> Result<Response, OperatorError> {
         let Backend::Grpc(leader) = &self.backend else { return self.send_query(query).await };
         let call = Call { r#type: Some(query as i32), ..Default::default() };

@@ -1,5 +1,5 @@
-//! Calls that list and remove masters, transfer leadership and take backups. They are Mezzo extensions that require
-//! gRPC.
+//! Calls that list and remove masters, transfer leadership and take backups. They are Mezzo
+//! extensions that require gRPC.
 
 use mezzo_access::AuthChannel;
 use tonic::{Response, Status, Streaming};
@@ -44,8 +44,8 @@ impl Master {
         self.call_masters_service("HandOver", send).await.map(drop)
     }
 
-    /// Streams a snapshot of the registry (the masters' replicated state), in the format that `mezzo log restore`
-    /// reads.
+    /// Streams a snapshot of the registry (the masters' replicated state), in the format that
+    /// `mezzo log restore` reads.
     pub async fn backup(&self) -> Result<BackupReader, OperatorError> {
         let send =
             async |mut client: MastersClient<AuthChannel>| client.backup(BackupRequest {}).await;

@@ -9,7 +9,8 @@ impl Master {
     /// Returns the state of the master's plugins.
     ///
     /// # Errors
-    /// Returns an [`OperatorError`] if the caller lacks the permission `view_flags`, or the connection is lost.
+    /// Returns an [`OperatorError`] if the caller lacks the permission `view_flags`, or the
+    /// connection is lost.
     pub async fn plugins(&self) -> Result<Vec<PluginStatus>, OperatorError> {
         let leader = self.grpc("ListPlugins")?;
         let send =

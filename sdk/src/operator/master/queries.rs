@@ -87,7 +87,8 @@ impl Master {
         )
     }
 
-    /// Returns the active and unreachable tasks, and the completed tasks that the master still remembers.
+    /// Returns the active and unreachable tasks, and the completed tasks that the master still
+    /// remembers.
     pub async fn tasks(&self) -> Result<response::GetTasks, OperatorError> {
         let answer = self.list(call::Type::GetTasks).await?;
         self.required_field("GET_TASKS", "get_tasks", answer.get_tasks)

@@ -7,8 +7,8 @@ use crate::error::OperatorError;
 use crate::http_api::{Client, Encoding, Peer};
 
 impl Master {
-    /// Returns the JSON document of `/roles`. Unlike GET_ROLES, it has the quota of each role, and the consumption
-    /// without offers.
+    /// Returns the JSON document of `/roles`. Unlike GET_ROLES, it has the quota of each role, and
+    /// the consumption without offers.
     ///
     /// # Errors
     /// Returns an [`OperatorError`] if the master refuses the request or the connection is lost.

@@ -22,7 +22,8 @@ impl Master {
     /// Stores a new version of a role's secret, unless the current version has this value.
     ///
     /// # Errors
-    /// The master refuses the call or the connection is lost. Without TLS or loopback, the value is not sent.
+    /// The master refuses the call or the connection is lost. Without TLS or loopback, the value is
+    /// not sent.
     pub async fn set_secret(
         &self,
         role: &str,
@@ -40,10 +41,12 @@ impl Master {
         self.required_field(CALL_NAME, "stored", stored)
     }
 
-    /// Removes `NAME` or `NAME@VERSION`, and returns the removed versions. Running tasks keep their values.
+    /// Removes `NAME` or `NAME@VERSION`, and returns the removed versions. Running tasks keep their
+    /// values.
     ///
     /// # Errors
-    /// The secret [does not exist](OperatorError::is_not_found), the master refuses the call, or the connection is lost.
+    /// The secret [does not exist](OperatorError::is_not_found), the master refuses the call, or
+    /// the connection is lost.
     pub async fn remove_secret(&self, role: &str, name: &str) -> Result<Vec<u64>, OperatorError> {
         let remove = Remove { role: role.to_owned(), name: name.to_owned() };
         Ok(self.call_secrets(Kind::Remove(remove)).await?.versions)
@@ -69,7 +72,8 @@ impl Master {
         }
     }
 
-    /// Returns the version that a task in `role` would now receive for each `NAME` or `NAME@VERSION`.
+    /// Returns the version that a task in `role` would now receive for each `NAME` or
+    /// `NAME@VERSION`.
     ///
     /// # Errors
     /// The master refuses the call or the connection is lost.
@@ -88,8 +92,8 @@ impl Master {
     /// Returns the certificate chain and the private key in `NAME` or `NAME@VERSION`.
     ///
     /// # Errors
-    /// The secret [does not exist](OperatorError::is_not_found) or has another kind of value, the caller is not the app
-    /// scheduler, or the connection is unencrypted or lost.
+    /// The secret [does not exist](OperatorError::is_not_found) or has another kind of value, the
+    /// caller is not the app scheduler, or the connection is unencrypted or lost.
     pub async fn read_certificate(
         &self,
         role: &str,
@@ -109,10 +113,12 @@ impl Master {
         self.required_field(CALL_NAME, "status", status)
     }
 
-    /// Continues with the leader's key after the former key was lost. Earlier values stay unreadable.
+    /// Continues with the leader's key after the former key was lost. Earlier values stay
+    /// unreadable.
     ///
     /// # Errors
-    /// The leader has the right key or no key, the caller is no administrator, or the connection is lost.
+    /// The leader has the right key or no key, the caller is no administrator, or the connection is
+    /// lost.
     pub async fn reset_secrets_key(&self) -> Result<(), OperatorError> {
         self.call_secrets(Kind::ResetKey(ResetKey {})).await.map(drop)
     }

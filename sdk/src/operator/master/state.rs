@@ -16,7 +16,8 @@ use crate::v1::state::{self, Call};
 const CALL_NAME: &str = "a call on the framework's state";
 
 impl Master {
-    /// Returns a namespace of the caller's principal. `name` consists of letters, digits, `-`, `_` and `.`.
+    /// Returns a namespace of the caller's principal. `name` consists of letters, digits, `-`, `_`
+    /// and `.`.
     pub fn namespace(&self, name: impl Into<String>) -> Namespace {
         Namespace::new(self.clone(), name.into())
     }
@@ -27,7 +28,8 @@ impl Master {
         Address::parse(&leader.target().address, MASTER_PORT).ok()
     }
 
-    /// Sends a call to the leader. Tries the other masters if a master is replaced, or does not answer within `timeout`.
+    /// Sends a call to the leader. Tries the other masters if a master is replaced, or does not
+    /// answer within `timeout`.
     pub(crate) async fn call_state(
         &self,
         call: &Call,

@@ -47,8 +47,8 @@ type PendingReplies = Arc<Mutex<HashMap<u64, oneshot::Sender<(u16, String)>>>>;
 #[derive(Clone)]
 struct Service {
     sessions: mpsc::Sender<Session>,
-    /// The current HTTP subscription. There can be only one, because executor calls carry no stream id that could tell
-    /// several apart.
+    /// The current HTTP subscription. There can be only one, because executor calls carry no stream
+    /// id that could tell several apart.
     stream: Arc<Mutex<Option<Stream>>>,
     sequence: Arc<AtomicU64>,
 }
@@ -154,7 +154,8 @@ impl FakeAgent {
         self.server.abort();
     }
 
-    /// Accepts the next connection and returns it with its SUBSCRIBE call, which is not answered yet.
+    /// Accepts the next connection and returns it with its SUBSCRIBE call, which is not answered
+    /// yet.
     pub async fn accept(&mut self) -> (Session, u64, call::Subscribe) {
         let mut session = self.sessions.recv().await.expect("the server runs");
         let (seq, call) = session.next_call().await;
@@ -177,7 +178,8 @@ impl Session {
         self.calls.recv().await.expect("a call")
     }
 
-    /// Waits for the next call, which must be an UPDATE. Returns its sequence number and status without answering it.
+    /// Waits for the next call, which must be an UPDATE. Returns its sequence number and status
+    /// without answering it.
     pub async fn next_update(&mut self) -> (u64, v1::TaskStatus) {
         let (seq, call) = self.next_call().await;
         assert_eq!(call.r#type, Some(call::Type::Update as i32), "{call:?}");

@@ -42,9 +42,9 @@ impl ExhaustedDaemon {
         ExhaustedDaemon { pid, busy_connections: busy_connections.collect() }
     }
 
-    /// Restores the daemon's open file limit, then closes the connections that used up its descriptors. The order
-    /// matters: while the limit is still low, the daemon could accept a waiting client with a freed descriptor, run out
-    /// again, and drop that client.
+    /// Restores the daemon's open file limit, then closes the connections that used up its
+    /// descriptors. The order matters: while the limit is still low, the daemon could accept a
+    /// waiting client with a freed descriptor, run out again, and drop that client.
     fn restore(self) {
         let (soft, _) =
             getrlimit(Resource::RLIMIT_NOFILE).expect("the file limit should be readable");
@@ -116,7 +116,8 @@ async fn descriptor_exhaustion_delays_new_clients_and_spares_running_tasks() {
     cluster
         .wait("the master to pause accepting connections", paused)
         .expect("the wait should succeed");
-    // Even without free descriptors, the master must serve its existing connections and must not busy-loop.
+    // Even without free descriptors, the master must serve its existing connections and must not
+    // busy-loop.
     check_service(&mut probe, "master-starved", 5).await;
     await_idle(pid);
     assert_eq!(cluster.count_log_lines(Daemon::Master, PAUSED), 1);
@@ -148,12 +149,13 @@ async fn descriptor_exhaustion_delays_new_clients_and_spares_running_tasks() {
     exhausted.restore();
     assert!(read_to_end(&mut waiting).starts_with(b"HTTP/1.1 200"));
     check_service(&mut probe, "agent-fed", 3).await;
-    // Now that the agent has file descriptors again, it must finish cleaning up the containers that have ended.
+    // Now that the agent has file descriptors again, it must finish cleaning up the containers that
+    // have ended.
     assert_becomes("the leaks", Vec::<String>::new(), || cluster.leaks());
 }
 
-/// The master must reject long-lived gRPC streams, such as health watches, from unauthenticated clients. Otherwise
-/// those clients could hold connections and memory indefinitely.
+/// The master must reject long-lived gRPC streams, such as health watches, from unauthenticated
+/// clients. Otherwise those clients could hold connections and memory indefinitely.
 #[tokio::test]
 async fn rejects_unauthenticated_streams() {
     let keys = Keys::new();

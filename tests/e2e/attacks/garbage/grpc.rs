@@ -192,7 +192,8 @@ async fn master_logs_and_returns_reason_for_unreadable_agent_message() {
     assert_ne!(cluster.count_log_lines(Daemon::Master, "agent_link{peer="), 0);
 }
 
-/// Sends garbage on gRPC streams, including the internal agent service, and sends oversized messages.
+/// Sends garbage on gRPC streams, including the internal agent service, and sends oversized
+/// messages.
 #[tokio::test]
 async fn garbage_on_grpc_stream_closes_only_that_stream() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
@@ -231,7 +232,8 @@ async fn garbage_on_grpc_stream_closes_only_that_stream() {
     baseline.await_files(0);
 }
 
-/// KillTask, Explain and Add requests must be small, because the master decodes them on a thread of the async runtime.
+/// KillTask, Explain and Add requests must be small, because the master decodes them on a thread of
+/// the async runtime.
 #[tokio::test]
 async fn rejects_large_requests_that_hold_only_names() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
@@ -248,7 +250,8 @@ async fn rejects_large_requests_that_hold_only_names() {
     }
 }
 
-/// The attack: on each of many streams, a framework causes long error messages and reads none of them.
+/// The attack: on each of many streams, a framework causes long error messages and reads none of
+/// them.
 #[tokio::test]
 async fn master_closes_a_connection_with_many_unread_results() -> anyhow::Result<()> {
     // Each stream holds almost 1 MiB of results, and the limit is 256 MiB.

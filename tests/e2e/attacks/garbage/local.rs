@@ -1,4 +1,5 @@
-//! Garbage from local processes, sent to the launcher's socket and to the open files of `mezzo-init`.
+//! Garbage from local processes, sent to the launcher's socket and to the open files of
+//! `mezzo-init`.
 
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::path::Path;
@@ -49,11 +50,12 @@ async fn garbage_on_launcher_socket_does_not_affect_tasks_or_agent_restart() {
     cluster.start_agent().expect("the agent should reach the launcher");
     assert_eq!(cluster.launcher(), Some(launcher), "the launcher should be the same process");
 
-    // Root in a container can open the files that its PID 1, `mezzo-init`, has open. The script writes garbage to all
-    // of them, including the file that records the task's exit status.
+    // Root in a container can open the files that its PID 1, `mezzo-init`, has open. The script
+    // writes garbage to all of them, including the file that records the task's exit status.
     let script = "for f in /proc/1/fd/*; do head -c 100000 /dev/urandom > $f; done; exit 7";
     let mut status = probe.run(task("liar-0").shell(script)).await;
-    // Retry if the task ends with TASK_DROPPED, which happens on an offer from before the agent's restart.
+    // Retry if the task ends with TASK_DROPPED, which happens on an offer from before the agent's
+    // restart.
     for attempt in 1..5 {
         if status.state() != TaskState::TaskDropped {
             break;

@@ -24,8 +24,8 @@ fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
 }
 
-/// Returns malformed requests, each with its expected status code, if any. Proxies and servers have been known to
-/// disagree on how to parse such requests.
+/// Returns malformed requests, each with its expected status code, if any. Proxies and servers have
+/// been known to disagree on how to parse such requests.
 fn malformed_requests() -> Vec<(String, Option<u16>)> {
     let body = "{\"type\":\"GET_HEALTH\"}";
     let post = |headers: &str, body: &str| format!("{POST}{headers}\r\n\r\n{body}");
@@ -58,7 +58,8 @@ fn malformed_requests() -> Vec<(String, Option<u16>)> {
     ]
 }
 
-/// Checks that a request with both `Content-Length` and `Transfer-Encoding` is not treated as two requests.
+/// Checks that a request with both `Content-Length` and `Transfer-Encoding` is not treated as two
+/// requests.
 fn check_smuggling(address: &str) {
     let inner = "GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n";
     let text = format!(
@@ -128,8 +129,8 @@ async fn malformed_requests_affect_only_their_sender() {
     let noise = addresses.map(|address| {
         tokio::task::spawn_blocking(move || {
             for (request, expected) in malformed_requests() {
-                // If a response is expected, keep the client's side open, to check that the daemon closes the
-                // connection itself.
+                // If a response is expected, keep the client's side open, to check that the daemon
+                // closes the connection itself.
                 let response = exchange(&address, request.as_bytes(), expected.is_none());
                 if let Some(expected) = expected {
                     let request_start = &request[..request.len().min(200)];

@@ -37,8 +37,8 @@ fn send_slowly(address: &str, text: &str) -> String {
 async fn slow_and_silent_clients_time_out() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
-    // Run one task before measuring the baseline, because the agent opens some long-lived files only for its first
-    // task.
+    // Run one task before measuring the baseline, because the agent opens some long-lived files
+    // only for its first task.
     check_service(&mut probe, "before", 1).await;
     let baseline = Baseline::of(&cluster);
     let mut peers = Vec::new();
@@ -91,7 +91,8 @@ async fn disconnects_slow_event_reader_with_reason() {
             subscribe.len()
         )
         .expect("the request should be sent");
-        // Read the event stream only up to the framework id, which the later calls need. Then stop reading.
+        // Read the event stream only up to the framework id, which the later calls need. Then stop
+        // reading.
         let mut response = String::new();
         let mut buffer = [0; 1];
         while !response.contains("\"framework_id\":{\"value\":\"") || !response.ends_with("\"}") {
@@ -131,8 +132,8 @@ async fn disconnects_slow_event_reader_with_reason() {
             )
             .expect("the request should be sent");
             let call_response = String::from_utf8_lossy(&read_to_end(&mut caller)).into_owned();
-            // A rejected call means that the master has disconnected the slow framework. The framework has no failover
-            // timeout, so the master has also removed it.
+            // A rejected call means that the master has disconnected the slow framework. The
+            // framework has no failover timeout, so the master has also removed it.
             if call_response.starts_with("HTTP/1.1 403")
                 || call_response.starts_with("HTTP/1.1 400")
             {
@@ -155,8 +156,8 @@ async fn disconnects_slow_event_reader_with_reason() {
     assert_ne!(cluster.count_log_lines(Daemon::Master, &warning), 0, "{}", cluster.logs());
     check_service(&mut probe, "after", 3).await;
     baseline.await_files(0);
-    // The allowed memory growth covers the framework's event queue in the master, the calls that caused those events,
-    // and freed memory that the allocator keeps.
+    // The allowed memory growth covers the framework's event queue in the master, the calls that
+    // caused those events, and freed memory that the allocator keeps.
     baseline.check_memory(160 * 1024 * 1024);
 }
 

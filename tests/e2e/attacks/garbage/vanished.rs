@@ -19,8 +19,8 @@ fn options(agent: &str) -> Options {
     Options { master_flags: flags(NEAR), agent_flags: flags(agent), ..Options::default() }
 }
 
-/// Runs `test` on the simulated `host`, in a new Tokio runtime. The runtime has a worker thread, so that the test's
-/// connections are still served while the test blocks to wait for the other host.
+/// Runs `test` on the simulated `host`, in a new Tokio runtime. The runtime has a worker thread, so
+/// that the test's connections are still served while the test blocks to wait for the other host.
 fn run_on(host: &Host, test: impl AsyncFnOnce() + Send) {
     host.run(|| {
         let runtime =
@@ -33,7 +33,8 @@ fn run_on(host: &Host, test: impl AsyncFnOnce() + Send) {
 fn read_until(stream: &mut TcpStream, text: &str) -> String {
     let mut received = String::new();
     let mut buffer = [0; 4096];
-    // A read timeout would never fire, because heartbeats keep arriving. So use an overall deadline.
+    // A read timeout would never fire, because heartbeats keep arriving. So use an overall
+    // deadline.
     let deadline = Instant::now() + TIMEOUT;
     while !received.contains(text) {
         assert!(Instant::now() < deadline, "timed out waiting for {text} in {received}");
@@ -78,7 +79,8 @@ fn vanished_clients_time_out_and_can_reconnect() {
 
         let (master, agent) = (cluster.address(), cluster.agent_address());
         let (stream, id) = wire.far.run(|| subscribe(master, None));
-        // Open two connections to the agent: one in the middle of a download, the other idle between requests.
+        // Open two connections to the agent: one in the middle of a download, the other idle
+        // between requests.
         let sandbox = cluster.sandboxes().into_iter().find(|run| run.join("large").exists());
         let path = sandbox.expect("the task should have a sandbox").join("large");
         let download = format!(
@@ -97,8 +99,8 @@ fn vanished_clients_time_out_and_can_reconnect() {
             [reader, idler]
         });
         wire.cut().expect("the network should be cut");
-        // The framework that was cut off still holds the offers. New tasks can run only once the master has detected
-        // the dead connection and taken those offers back.
+        // The framework that was cut off still holds the offers. New tasks can run only once the
+        // master has detected the dead connection and taken those offers back.
         let mut probe = Probe::connect(&cluster).await;
         check_service(&mut probe, "cut", 2).await;
         baseline.await_files(0);

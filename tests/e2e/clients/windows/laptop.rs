@@ -26,7 +26,8 @@ impl Laptop {
             binary(PROGRAM).expect("`cargo xtask test --suite client` builds the program");
         let laptop = Laptop { machine, used: BTreeSet::new(), program };
         std::fs::create_dir_all(laptop.path("")).unwrap();
-        // Start Wine's background processes now, so that they do not inherit the pipes of a command.
+        // Start Wine's background processes now, so that they do not inherit the pipes of a
+        // command.
         for (program, flag) in [("wineserver", "--persistent"), ("wineboot", "--init")] {
             let mut command = laptop.command(program);
             command
@@ -48,7 +49,8 @@ impl Laptop {
         laptop
     }
 
-    /// Returns the Unix path of a file on the drive `C:`, whose root is the working directory of all commands.
+    /// Returns the Unix path of a file on the drive `C:`, whose root is the working directory of
+    /// all commands.
     pub fn path(&self, path: &str) -> PathBuf {
         self.machine.directory().join("wine/drive_c").join(path)
     }

@@ -28,7 +28,8 @@ fn no_task_and_no_outsider_can_forge_tunnel_packets_or_addresses() -> Result<()>
                 let sender = format!("a task on {network} of {}", bed.agents[agent].ip());
                 attacker.run(&victim.forgery(&sender, &targets))?;
                 if network != "host" {
-                    // A task can have raw sockets in its own namespace, which no hook of its cgroup sees.
+                    // A task can have raw sockets in its own namespace, which no hook of its cgroup
+                    // sees.
                     let namespace =
                         bed.agents[agent].network_of_task(&format!("other_{}.", attacker.name))?;
                     let sender = format!("root in {sender}");
@@ -38,7 +39,8 @@ fn no_task_and_no_outsider_can_forge_tunnel_packets_or_addresses() -> Result<()>
             }
         }
 
-        // The same packets arrive from a peer without its rules, so only the rules have stopped the attackers.
+        // The same packets arrive from a peer without its rules, so only the rules have stopped the
+        // attackers.
         let peer = &mut bed.agents[NEAR];
         peer.kill();
         peer.host().shell("nft flush ruleset")?;
@@ -83,7 +85,8 @@ impl Victim {
         format!("python3 - '{sender}' {tunnel} {friend} {address} {targets} <<'END'\n{FORGER}END")
     }
 
-    /// Sends a datagram from the own address of `namespace`, which must arrive, and another from the friend's address.
+    /// Sends a datagram from the own address of `namespace`, which must arrive, and another from
+    /// the friend's address.
     fn send_from_both_addresses(&self, namespace: &Host, sender: &str) -> Result<()> {
         let send = |source: Ipv4Addr, text: &str| {
             let socket = namespace.run(|| UdpSocket::bind((source, 0)))?;

@@ -124,7 +124,8 @@ fn check_peer_names(bed: &Testbed, client: &Client) -> Result<()> {
     Ok(())
 }
 
-/// Waits until all requests to `db` succeed, and reach exactly the instances with these host `names`.
+/// Waits until all requests to `db` succeed, and reach exactly the instances with these host
+/// `names`.
 fn wait_for_backends(client: &Client, names: &[String]) -> Result<()> {
     let expected = BTreeSet::from_iter(names.iter().cloned());
     retry(&format!("the backends {names:?}"), || {
@@ -135,7 +136,8 @@ fn wait_for_backends(client: &Client, names: &[String]) -> Result<()> {
     })
 }
 
-/// Returns the definition of a web server whose page is its `name`, and whose port has these `labels`.
+/// Returns the definition of a web server whose page is its `name`, and whose port has these
+/// `labels`.
 fn marathon_app(bed: &Testbed, name: &str, network: &Value, labels: &Value) -> Value {
     let mut app = json!({
         "id": format!("/shop/{name}"),

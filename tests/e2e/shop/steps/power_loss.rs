@@ -1,4 +1,5 @@
-//! Machines lose power. Orders can fail meanwhile, because a router never repeats a POST; a static page must not fail.
+//! Machines lose power. Orders can fail meanwhile, because a router never repeats a POST; a static
+//! page must not fail.
 
 use anyhow::{Context, Result, ensure};
 use mezzo_tests_harness::{Machine, retry};

@@ -5,14 +5,16 @@ use anyhow::{Result, ensure};
 use crate::shop::fixture::PASSWORD;
 use crate::shop::run_step;
 
-/// Like every update that replaces the instances, this update takes the latest version of the password.
+/// Like every update that replaces the instances, this update takes the latest version of the
+/// password.
 const BROKEN_UPDATE: &str = "app update orders -e RELEASE=3 --wait";
 
 #[test]
 fn broken_update_is_rolled_back_without_a_failed_order() -> Result<()> {
     run_step(|shop| {
         let mark = shop.customers.wait_until_served()?;
-        // Only the Compose file changes the secrets that it has stored, so the app gets a secret of its own.
+        // Only the Compose file changes the secrets that it has stored, so the app gets a secret of
+        // its own.
         let set_password =
             |value| shop.machines.laptop.run_with_input(&["secret", "set", "db/password"], value);
         set_password(PASSWORD)?;
@@ -41,8 +43,8 @@ fn broken_update_is_rolled_back_without_a_failed_order() -> Result<()> {
         shop.run("app rollback orders --wait")?;
         check_unchanged()?;
 
-        // The broken configurations are newer than the first release, but have never worked. The new instances start
-        // only if the rollback also restores the password.
+        // The broken configurations are newer than the first release, but have never worked. The
+        // new instances start only if the rollback also restores the password.
         shop.run("app rollback orders --wait")?;
         let definition = shop.json("app show orders --definition")?;
         ensure!(definition == first_release, "{definition:#} differs from {first_release:#}");

@@ -1,4 +1,5 @@
-//! An rsyslog that accepts mutual TLS, TCP and a Unix socket. It discards the output of tasks named `flood`.
+//! An rsyslog that accepts mutual TLS, TCP and a Unix socket. It discards the output of tasks named
+//! `flood`.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,7 +1,7 @@
 //! A notation for large JSON, because mutations of single bytes rarely make a definition larger.
 //!
-//! The string `"ab*3"` stands for `"ababab"`. The key `"k*2"` stands for the keys `"k0"` and `"k1"`. The list `["*2", ITEM]`
-//! stands for two items, in whose strings the index replaces `#`.
+//! The string `"ab*3"` stands for `"ababab"`. The key `"k*2"` stands for the keys `"k0"` and
+//! `"k1"`. The list `["*2", ITEM]` stands for two items, in whose strings the index replaces `#`.
 
 use serde_json::{Map, Value};
 

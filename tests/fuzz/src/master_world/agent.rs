@@ -26,8 +26,8 @@ pub(super) struct Agent {
     tasks: BTreeMap<(String, String), (v1::TaskInfo, v1::TaskState)>,
     total: Resources,
     operations: BTreeMap<Vec<u8>, AgentOperation>,
-    /// Messages that the agent has yet to send to the master, oldest first. They are discarded if the connection
-    /// breaks.
+    /// Messages that the agent has yet to send to the master, oldest first. They are discarded if
+    /// the connection breaks.
     outbox: VecDeque<ToMaster>,
 }
 
@@ -214,8 +214,8 @@ impl World {
         } else {
             let bytes = message(".mezzo.internal.v1.AgentToMaster", &self.dictionary, tape);
             match decode_checked::<AgentToMaster>(&bytes).map(|message| message.message) {
-                // Do not send random registrations or status updates. The master trusts their content, so they could
-                // break its invariants without a bug in the master.
+                // Do not send random registrations or status updates. The master trusts their
+                // content, so they could break its invariants without a bug in the master.
                 Ok(Some(ToMaster::Register(_) | ToMaster::StatusUpdate(_)) | None) | Err(_) => {
                     return;
                 }

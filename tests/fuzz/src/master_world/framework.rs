@@ -81,8 +81,8 @@ impl World {
         self.add_offers_to_dictionary(index);
         let Some(framework) = self.frameworks.get_mut(index) else { return };
         let Some(offer) = framework.offers.pop() else { return };
-        // Make half of the ACCEPT calls valid launches. Random calls are rarely valid, and the later steps need running
-        // tasks.
+        // Make half of the ACCEPT calls valid launches. Random calls are rarely valid, and the
+        // later steps need running tasks.
         let is_valid = tape.byte() < 128;
         let mut accept = if is_valid {
             call::Accept {
@@ -133,8 +133,8 @@ impl World {
         self.handle_input(Input::Call { request, stream, call: Box::new(call), task_infos });
     }
 
-    /// Adds the ids of a framework's offers, and portions of the offered resources, to the dictionary. Generated calls
-    /// prefer these values, so that they often refer to real offers.
+    /// Adds the ids of a framework's offers, and portions of the offered resources, to the
+    /// dictionary. Generated calls prefer these values, so that they often refer to real offers.
     fn add_offers_to_dictionary(&mut self, index: usize) {
         let Some(framework) = self.frameworks.get(index) else { return };
         let offers: Vec<v1::OfferId> = framework.offers.iter().map(|o| o.id.clone()).collect();

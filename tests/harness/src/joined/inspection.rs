@@ -54,7 +54,8 @@ impl Machine {
         Host::of_process(init.with_context(|| format!("found no task {prefix} in {inits:?}"))?.pid)
     }
 
-    /// Describes the state of the cluster and the logs of its `machines`, for the report of a failure.
+    /// Describes the state of the cluster and the logs of its `machines`, for the report of a
+    /// failure.
     pub fn diagnosis<'a>(&self, machines: impl IntoIterator<Item = &'a Machine>) -> String {
         let mut text = String::new();
         for machine in machines {

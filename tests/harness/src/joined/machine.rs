@@ -22,7 +22,8 @@ use crate::timeouts::{end_of, output_of};
 use crate::wait::{eventually, retry};
 use crate::wire::{Host, ip};
 
-/// A machine of a [`JoinedCluster`](super::JoinedCluster). Dropping it kills its processes and removes its files.
+/// A machine of a [`JoinedCluster`](super::JoinedCluster). Dropping it kills its processes and
+/// removes its files.
 pub struct Machine {
     network: Arc<Network>,
     number: usize,
@@ -167,8 +168,8 @@ impl Machine {
         })
     }
 
-    /// Runs `mezzo cluster init` or `mezzo cluster join` with `--foreground`, and waits until the daemons are ready.
-    /// Returns the stdout. An error contains the log.
+    /// Runs `mezzo cluster init` or `mezzo cluster join` with `--foreground`, and waits until the
+    /// daemons are ready. Returns the stdout. An error contains the log.
     pub fn start(&mut self, arguments: &[&str]) -> Result<String> {
         self.launch(arguments)?;
         self.wait_until_ready()
@@ -219,7 +220,8 @@ impl Machine {
 
     /// Kills the daemons with SIGKILL. Tasks keep running.
     pub fn kill(&mut self) {
-        // Ignore errors, because any process may have exited. A stopped supervisor restarts no daemon.
+        // Ignore errors, because any process may have exited. A stopped supervisor restarts no
+        // daemon.
         let _ = self.signal(Signal::SIGSTOP);
         let _ = eventually("the daemons to end", || {
             let daemons = self.daemons();
@@ -236,8 +238,8 @@ impl Machine {
         }
     }
 
-    /// Simulates a power loss: cuts the network, and then kills daemons and tasks. After a kill alone, the kernel would
-    /// close their connections and refuse new connections.
+    /// Simulates a power loss: cuts the network, and then kills daemons and tasks. After a kill
+    /// alone, the kernel would close their connections and refuse new connections.
     pub fn power_off(&mut self) -> Result<()> {
         self.disconnect()?;
         self.kill();
@@ -277,13 +279,14 @@ impl Machine {
         Ok(kill(Pid::from_raw(i32::try_from(supervisor.id())?), signal)?)
     }
 
-    /// Returns the process of a daemon: `master`, `agent`, `router`, `marathon` or `service-scheduler`.
+    /// Returns the process of a daemon: `master`, `agent`, `router`, `marathon` or
+    /// `service-scheduler`.
     pub fn pid(&self, daemon: &str) -> Option<Pid> {
         self.daemons().into_iter().find(|(_, name)| name == daemon).map(|(pid, _)| pid)
     }
 
-    /// Ends a daemon with `signal`, and waits for its next process. SIGTERM restarts only the router; for another daemon,
-    /// it stops all daemons.
+    /// Ends a daemon with `signal`, and waits for its next process. SIGTERM restarts only the
+    /// router; for another daemon, it stops all daemons.
     pub fn restart_daemon(&self, daemon: &str, signal: Signal) -> Result<()> {
         let old = self.pid(daemon).with_context(|| format!("the {daemon} is not running"))?;
         kill(old, signal)?;

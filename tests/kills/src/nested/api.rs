@@ -1,6 +1,7 @@
 //! Calls of the agent's operator API that outlast crashes of the agent.
 //!
-//! The SDK does not fit here: the checks depend on the exact status codes, such as 200 or 202 for a launch.
+//! The SDK does not fit here: the checks depend on the exact status codes, such as 200 or 202 for a
+//! launch.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -25,7 +26,8 @@ impl Api {
         Api { address: address.to_owned() }
     }
 
-    /// Repeats a call until the agent answers. Fails unless the answer has one of the status `codes`.
+    /// Repeats a call until the agent answers. Fails unless the answer has one of the status
+    /// `codes`.
     pub(super) fn call(&self, kind: &str, fields: &Value, codes: &[u16]) -> Result<Answer> {
         let call = json!({ "type": kind, kind.to_lowercase(): fields }).to_string();
         let answer = WAIT.until(&call, || self.exchange(&call))?;

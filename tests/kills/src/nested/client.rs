@@ -13,7 +13,8 @@ use super::Ledger;
 use super::api::Api;
 use super::container::{Container, Plan};
 
-/// Number of containers that a client launches together, so that a crash finds containers in different states.
+/// Number of containers that a client launches together, so that a crash finds containers in
+/// different states.
 const SIBLINGS: usize = 3;
 
 pub(super) struct Client {
@@ -24,7 +25,8 @@ pub(super) struct Client {
 }
 
 impl Client {
-    /// Nests containers in `task` until the test kills its init, and from then on in standalone containers.
+    /// Nests containers in `task` until the test kills its init, and from then on in standalone
+    /// containers.
     pub(super) fn run(mut self, task: Option<String>) -> Result<()> {
         if let Some(task) = task {
             let outcome = self.run_in_task(&task);
@@ -41,7 +43,8 @@ impl Client {
         Ok(())
     }
 
-    /// Ignores a failure in a parent whose init the test has killed, because children vanish with their parent.
+    /// Ignores a failure in a parent whose init the test has killed, because children vanish with
+    /// their parent.
     fn unless_killed(&self, parent: &str, outcome: Result<()>) -> Result<()> {
         if self.ledger.lock().killed_inits.contains(parent) { Ok(()) } else { outcome }
     }
@@ -106,7 +109,8 @@ impl Client {
         let answer = self.api.call("LAUNCH_CONTAINER", &container.launch(), &[200, 202, 400])?;
         let ledger = self.ledger.lock();
         if answer.code == 400 {
-            // Launches may fail once the kills have begun, which is after the first container has completed.
+            // Launches may fail once the kills have begun, which is after the first container has
+            // completed.
             ensure!(ledger.tally.completed > 0, "{container:?} could not start: {}", answer.body);
             return Ok(None);
         }
@@ -118,8 +122,8 @@ impl Client {
         }))
     }
 
-    /// Awaits all containers, and only then removes them, so that the agent has to keep their exit statuses for a while.
-    /// Returns the number of containers that ended as planned.
+    /// Awaits all containers, and only then removes them, so that the agent has to keep their exit
+    /// statuses for a while. Returns the number of containers that ended as planned.
     fn finish(&self, containers: &[Container]) -> Result<usize> {
         let mut ends = Vec::new();
         for container in containers {

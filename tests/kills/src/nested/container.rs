@@ -32,8 +32,8 @@ pub(super) struct Container {
     pub(super) witness: PathBuf,
     /// True if the agent has answered that the command runs.
     pub(super) is_confirmed: bool,
-    /// True if the launcher was killed during the launch. The agent then removes a container whose command may have run.
-    /// If that answer gets lost, the repeated call starts the command again.
+    /// True if the launcher was killed during the launch. The agent then removes a container whose
+    /// command may have run. If that answer gets lost, the repeated call starts the command again.
     pub(super) may_start_again: bool,
     /// Number of kills of the agent until the launch was answered.
     pub(super) agent_kills: u32,
@@ -72,8 +72,8 @@ impl Container {
         fields
     }
 
-    /// Checks the answer to WAIT_CONTAINER against the plan and the number of starts. Returns false if the container has
-    /// not ended as planned, but a kill explains that.
+    /// Checks the answer to WAIT_CONTAINER against the plan and the number of starts. Returns false
+    /// if the container has not ended as planned, but a kill explains that.
     pub(super) fn check(&self, end: &Value, starts: usize, ledger: &Ledger) -> Result<bool> {
         let init_killed = ledger.killed_inits.contains(&self.name);
         ensure!(

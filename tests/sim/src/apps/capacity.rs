@@ -1,5 +1,5 @@
-//! The CPUs of machines and roles, in thousandths. They are counted on the hosts, so the checks need not trust the
-//! allocator's records.
+//! The CPUs of machines and roles, in thousandths. They are counted on the hosts, so the checks
+//! need not trust the allocator's records.
 
 use std::collections::BTreeMap;
 
@@ -79,13 +79,14 @@ impl<'a> Capacity<'a> {
         quota.and_then(|quota| cpus_in(&quota.guarantees)).unwrap_or(0) - self.consumed(role)
     }
 
-    /// Returns whether the role may take free CPUs of `machine` beyond its guarantee: its limit allows them, and the rest suffices
-    /// for all guarantees.
+    /// Returns whether the role may take free CPUs of `machine` beyond its guarantee: its limit
+    /// allows them, and the rest suffices for all guarantees.
     pub(super) fn may_exceed_guarantee(&self, role: &str, cpus: i64, machine: &Machine) -> bool {
         let quotas = &self.world.log.registry.quotas;
         let limit = quotas.get(role).and_then(|quota| cpus_in(&quota.limits));
         let owed: i64 = quotas.keys().map(|role| self.unmet_guarantee(role).max(0)).sum();
-        // The master rescinds only offers that fit a demand, so an idle framework may keep those of other machines.
+        // The master rescinds only offers that fit a demand, so an idle framework may keep those of
+        // other machines.
         let free = if self.world.frameworks.iter().any(|framework| framework.subscribed) {
             machine.free()
         } else {

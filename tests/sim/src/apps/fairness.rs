@@ -1,9 +1,10 @@
 //! The rules for sharing a healthy cluster.
 //!
-//! - `guarantee-honoured`: an app gets an instance that fits into its role's unmet guarantee, if evictions can make
-//!   room on an agent that the app accepts. No idle offer keeps an instance from free resources or from its volume.
-//! - `eviction-used`: the master evicts only for a task that fits into an unmet guarantee and that then starts. An
-//!   eviction does not count as a failure of a job.
+//! - `guarantee-honoured`: an app gets an instance that fits into its role's unmet guarantee, if
+//!   evictions can make room on an agent that the app accepts. No idle offer keeps an instance from
+//!   free resources or from its volume.
+//! - `eviction-used`: the master evicts only for a task that fits into an unmet guarantee and that
+//!   then starts. An eviction does not count as a failure of a job.
 
 use std::collections::BTreeMap;
 
@@ -90,7 +91,8 @@ fn is_entitled(capacity: &Capacity, app: &App, machine: &Machine) -> bool {
     if missing <= 0 {
         return true;
     }
-    // The allocator does not search all sets of victims, so it may need up to one victim more than `missing`.
+    // The allocator does not search all sets of victims, so it may need up to one victim more than
+    // `missing`.
     let evictable: i64 = machine.task_sizes(BATCH).sum();
     let largest = machine.task_sizes(BATCH).max().unwrap_or(0);
     let surplus = -capacity.unmet_guarantee(BATCH);
@@ -140,7 +142,8 @@ impl Evictions {
         Err(failure("eviction-used", detail))
     }
 
-    /// Checks that no task of a job has failed. Without faults, tasks end only by success, eviction or drain.
+    /// Checks that no task of a job has failed. Without faults, tasks end only by success, eviction
+    /// or drain.
     pub(super) fn check_jobs(&self, world: &World) -> Result<(), Failure> {
         for (job, failures) in job_failures(world) {
             if failures > self.job_failures.get(&job).copied().unwrap_or(0) {

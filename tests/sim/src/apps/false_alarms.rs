@@ -1,5 +1,5 @@
-//! `suspicion-harmless`: while all machines run, neither suspicions nor a master that loses all agents end an original
-//! task. Only spares are killed, and no spare remains.
+//! `suspicion-harmless`: while all machines run, neither suspicions nor a master that loses all
+//! agents end an original task. Only spares are killed, and no spare remains.
 
 use std::collections::BTreeSet;
 

@@ -103,8 +103,8 @@ impl World {
                 if !self.network.can_deliver(conn, End::Master) {
                     return;
                 }
-                // A master with a full disk refuses this call, and the shell repeats it later with the calls that
-                // depend on it. A new subscription has the same effect.
+                // A master with a full disk refuses this call, and the shell repeats it later with
+                // the calls that depend on it. A new subscription has the same effect.
                 if call.update_framework.is_some() && self.master_disk_full {
                     return self.break_app_stream();
                 }

@@ -25,8 +25,8 @@ pub(super) const GUEST: &str = "guest";
 
 const CPUS: [f64; 6] = [0.1, 0.5, 0.5, 1.0, 1.5, 3.0];
 
-/// Returns quotas without guarantees. The master keeps guaranteed resources free, so only these quotas let the
-/// preemptible role fill the cluster.
+/// Returns quotas without guarantees. The master keeps guaranteed resources free, so only these
+/// quotas let the preemptible role fill the cluster.
 pub(super) fn empty_quotas() -> Vec<QuotaConfig> {
     let quota = |role: &str| QuotaConfig {
         role: role.to_owned(),
@@ -36,7 +36,8 @@ pub(super) fn empty_quotas() -> Vec<QuotaConfig> {
     [BATCH, GUARANTEED[0], GUARANTEED[1]].map(quota).into()
 }
 
-/// Returns quotas in which only CPUs are scarce. A guarantee of memory is either used up or out of reach.
+/// Returns quotas in which only CPUs are scarce. A guarantee of memory is either used up or out of
+/// reach.
 fn random_quotas(rng: &mut Rng) -> Vec<QuotaConfig> {
     let mut quotas = Vec::new();
     for role in [BATCH, GUARANTEED[0], GUARANTEED[1]] {
@@ -154,7 +155,8 @@ impl World {
         });
     }
 
-    /// Scales, updates or removes an app. The preemptible apps stay, so that the cluster stays full.
+    /// Scales, updates or removes an app. The preemptible apps stay, so that the cluster stays
+    /// full.
     fn change_app(&mut self, rng: &mut Rng) {
         let Some(apps) = &self.apps else { return };
         let root = PathId::root();

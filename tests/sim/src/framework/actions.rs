@@ -78,8 +78,8 @@ impl World {
         }
     }
 
-    /// Winds down at the end of a run: stops launching and kills tasks that never exit. Offers are held, so that the
-    /// invariants can check that all resources are offered.
+    /// Winds down at the end of a run: stops launching and kills tasks that never exit. Offers are
+    /// held, so that the invariants can check that all resources are offered.
     fn wind_down(&mut self, number: usize) {
         let framework = &mut self.frameworks[number];
         if std::mem::take(&mut framework.suppressed) {
@@ -95,8 +95,8 @@ impl World {
         let framework = &mut self.frameworks[number];
         let mut kills = Vec::new();
         for (id, task) in &mut framework.tasks {
-            // Kill the tasks that never exit on their own. Send each KILL only once, to check that the cluster
-            // completes a kill without retries from the framework.
+            // Kill the tasks that never exit on their own. Send each KILL only once, to check that
+            // the cluster completes a kill without retries from the framework.
             if !task.has_ended && task.endless && task.confirmed && !task.killed {
                 task.killed = true;
                 kills.push((id.clone(), task.agent.clone()));
@@ -107,9 +107,10 @@ impl World {
         }
         self.reconcile(number);
         self.reconcile_operations(number);
-        // Also request an implicit reconciliation, to cover tasks that the framework wrongly believes to have ended. A
-        // framework that is not partition-aware gets TASK_LOST when an agent is unreachable. If that agent returns, the
-        // correcting update is sent only once, so the framework may miss it.
+        // Also request an implicit reconciliation, to cover tasks that the framework wrongly
+        // believes to have ended. A framework that is not partition-aware gets TASK_LOST when an
+        // agent is unreachable. If that agent returns, the correcting update is sent only once, so
+        // the framework may miss it.
         self.call(number, call::Type::Reconcile, |call| {
             call.reconcile = Some(call::Reconcile::default())
         });
@@ -305,7 +306,8 @@ impl World {
         self.call(number, call::Type::Kill, |call| call.kill = Some(kill));
     }
 
-    /// Reconciles all unfinished tasks, except those whose launch may still be on its way to the master.
+    /// Reconciles all unfinished tasks, except those whose launch may still be on its way to the
+    /// master.
     pub(crate) fn reconcile(&mut self, number: usize) {
         let framework = &self.frameworks[number];
         let unfinished =
@@ -354,8 +356,8 @@ fn take_resources(
         let source = rest.iter_mut().find(|r| r.name == name && amount_of(r) >= amount)?;
         let mut part = source.clone();
         part.scalar = Some(v1::value::Scalar { value: amount });
-        // Round to thousandths, the precision of Mesos resource amounts. This removes the error of the `f64`
-        // subtraction.
+        // Round to thousandths, the precision of Mesos resource amounts. This removes the error of
+        // the `f64` subtraction.
         let remaining = ((amount_of(source) - amount) * 1000.0).round() / 1000.0;
         source.scalar = Some(v1::value::Scalar { value: remaining });
         taken.push(part);

@@ -26,7 +26,8 @@ impl Framework {
         Resources::parse(&format!("cpus:{cpus};mem:{mem}"), "*").unwrap_or_default().to_proto()
     }
 
-    /// Learns of a task of a commit. A refused commit has no event, so its tasks must not be expected before this.
+    /// Learns of a task of a commit. A refused commit has no event, so its tasks must not be
+    /// expected before this.
     pub(super) fn confirm_committed(&mut self, id: &str) {
         self.tasks.extend(self.committed.remove_entry(id));
     }

@@ -28,7 +28,8 @@ impl World {
                 let kind = call::Type::Acknowledge;
                 self.call(number, kind, |call| call.acknowledge = Some(acknowledge));
             }
-            // Accept a random offer id, which is probably no longer valid. Sometimes list that id twice in the call.
+            // Accept a random offer id, which is probably no longer valid. Sometimes list that id
+            // twice in the call.
             2 => {
                 let agent = v1::AgentId { value: "c-S0".to_owned() };
                 let stale = v1::OfferId { value: format!("c-O{}", rng.below(30)) };

@@ -1,4 +1,5 @@
-//! Offer operations of simulated frameworks: reserving resources, and creating, using and destroying volumes.
+//! Offer operations of simulated frameworks: reserving resources, and creating, using and
+//! destroying volumes.
 
 use mezzo_proto::v1;
 use mezzo_proto::v1::offer::Operation;
@@ -11,8 +12,9 @@ use super::Framework;
 const OPERATIONS_MAX: u64 = 60;
 
 impl Framework {
-    /// Generates a list of random offer operations, such as RESERVE and CREATE. `unused` holds the offer's unused
-    /// resources. It is updated after each operation, so that the next operation can build on the result.
+    /// Generates a list of random offer operations, such as RESERVE and CREATE. `unused` holds the
+    /// offer's unused resources. It is updated after each operation, so that the next operation can
+    /// build on the result.
     pub(super) fn random_operations(&mut self, unused: &mut Vec<v1::Resource>) -> Vec<Operation> {
         let mut operations = Vec::new();
         if self.role == "*" || !self.rng.chance(60) {
@@ -25,8 +27,8 @@ impl Framework {
             let Some(mut operation) = self.random_operation(unused) else { continue };
             self.next_operation += 1;
             let Some(converted) = apply_operation(unused, &operation) else { continue };
-            // A resized volume can only be used in a later ACCEPT, so after a resize hide the volumes from the
-            // remaining operations.
+            // A resized volume can only be used in a later ACCEPT, so after a resize hide the
+            // volumes from the remaining operations.
             let resizes = operation.grow_volume.is_some() || operation.shrink_volume.is_some();
             *unused = if resizes { without_volumes(&converted) } else { converted };
             if self.rng.chance(60) {

@@ -1,5 +1,5 @@
-//! Task groups of simulated frameworks. A framework uses few pod ids, so its groups often join a running pod, or arrive
-//! while that pod ends.
+//! Task groups of simulated frameworks. A framework uses few pod ids, so its groups often join a
+//! running pod, or arrive while that pod ends.
 
 use mezzo_proto::v1;
 use mezzo_proto::v1::offer::operation::{LaunchGroup, Type};
@@ -8,7 +8,8 @@ use mezzo_types::Resources;
 use super::Framework;
 
 impl Framework {
-    /// Sometimes moves `tasks` into a group, if the `unused` resources of the offer are enough for a new pod.
+    /// Sometimes moves `tasks` into a group, if the `unused` resources of the offer are enough for
+    /// a new pod.
     pub(super) fn random_group(
         &mut self,
         tasks: &mut Vec<v1::TaskInfo>,

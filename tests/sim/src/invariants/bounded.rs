@@ -1,7 +1,8 @@
 //! `bounded`: no queue, map, history or log file grows without limit.
 //!
-//! The simulation checks three things. A master must not pile up messages while it waits for its log to commit. The
-//! number of events per virtual second must stay below a limit. Maps must have no leftover entries at the end of a run.
+//! The simulation checks three things. A master must not pile up messages while it waits for its
+//! log to commit. The number of events per virtual second must stay below a limit. Maps must have
+//! no leftover entries at the end of a run.
 
 use super::Invariant;
 use crate::fact::Fact;
@@ -9,8 +10,9 @@ use crate::world::World;
 
 /// Maximum events per virtual second: hundreds of times what a busy cluster of four agents needs.
 const EVENTS_PER_SECOND_MAX: u64 = 50_000;
-/// Maximum number of outgoing messages that a master may hold back until its log commits. The limit leaves room for the
-/// heartbeats, pings and replies that pile up with four frameworks if the log stalls for several seconds.
+/// Maximum number of outgoing messages that a master may hold back until its log commits. The limit
+/// leaves room for the heartbeats, pings and replies that pile up with four frameworks if the log
+/// stalls for several seconds.
 const WAITING_MAX: usize = 5_000;
 
 #[derive(Default)]

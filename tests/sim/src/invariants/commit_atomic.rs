@@ -1,4 +1,5 @@
-//! `commit-atomic`: the log contains all placements of a COMMIT or no placement, and COMMIT_RESULT says which.
+//! `commit-atomic`: the log contains all placements of a COMMIT or no placement, and COMMIT_RESULT
+//! says which.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,7 +39,8 @@ impl Invariant for CommitAtomic {
                 let keys = tasks.map(|task| (id.to_string(), task.task_id.value.clone()));
                 self.commits.insert((*framework, commit.id.clone()), keys.collect());
             }
-            // Check after each command, because the master may begin a new log entry with any command.
+            // Check after each command, because the master may begin a new log entry with any
+            // command.
             Fact::Committed {
                 command: Command { command: Some(Kind::PlaceTasks(place)) }, ..
             } => {

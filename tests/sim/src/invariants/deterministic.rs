@@ -1,5 +1,5 @@
-//! `deterministic`: the state machines of master, agent and allocator produce the same outputs for the same inputs and
-//! seed.
+//! `deterministic`: the state machines of master, agent and allocator produce the same outputs for
+//! the same inputs and seed.
 
 use crate::run::Outcome;
 

@@ -1,4 +1,5 @@
-//! `eviction-allowed`: only revocable tasks, and tasks of preemptible roles without a persistent volume, are evicted.
+//! `eviction-allowed`: only revocable tasks, and tasks of preemptible roles without a persistent
+//! volume, are evicted.
 
 use std::collections::BTreeSet;
 

@@ -1,9 +1,10 @@
 //! `limits-enforced`: a task cannot exceed its limits, nor use resources that it was not given.
 //!
-//! The simulation has no kernel that could enforce limits, so it checks only the accounting. The tasks on a host must
-//! never hold more resources than the host has. No task may be reported as terminal, which frees its resources, while
-//! its command still runs. As in Mesos, the resources of a removed framework's tasks count as free immediately.
-//! When a resize has ended, the registry and the container must agree.
+//! The simulation has no kernel that could enforce limits, so it checks only the accounting. The
+//! tasks on a host must never hold more resources than the host has. No task may be reported as
+//! terminal, which frees its resources, while its command still runs. As in Mesos, the resources of
+//! a removed framework's tasks count as free immediately. When a resize has ended, the registry and
+//! the container must agree.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -54,8 +55,9 @@ impl LimitsEnforced {
             }
         }
         let total = self.totals.get(&agent).cloned().unwrap_or_default();
-        // Compare only the amounts and ignore reservations. RESERVE and UNRESERVE may have changed the reservations in
-        // the host's total, so they need not match the reservations of the running tasks.
+        // Compare only the amounts and ignore reservations. RESERVE and UNRESERVE may have changed
+        // the reservations in the host's total, so they need not match the reservations of the
+        // running tasks.
         let amounts_fit = total.quantities().contains(&used.quantities());
         match amounts_fit && total.ports().contains(&used.ports()) {
             true => Ok(()),

@@ -1,5 +1,5 @@
-//! `memory-fits`: regular and revocable containers together never request more memory than their agent has.
-//! `limits-enforced` covers the agents on which no container borrows memory.
+//! `memory-fits`: regular and revocable containers together never request more memory than their
+//! agent has. `limits-enforced` covers the agents on which no container borrows memory.
 
 use mezzo_types::Resources;
 

@@ -1,7 +1,7 @@
 //! `no-double-offer`: an agent's offered and allocated resources together never exceed its total.
 //!
-//! The check uses the master's published view, not its internal state. At the end, all resources of an agent must be
-//! offered again: resources that are neither used nor offered have leaked.
+//! The check uses the master's published view, not its internal state. At the end, all resources of
+//! an agent must be offered again: resources that are neither used nor offered have leaked.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,8 @@ struct Claim {
     resources: Resources,
 }
 
-/// One master's account of the agents' total resources, and of the resources that offers and tasks hold.
+/// One master's account of the agents' total resources, and of the resources that offers and tasks
+/// hold.
 #[derive(Debug, Default)]
 struct Allocations {
     totals: BTreeMap<String, Resources>,
@@ -47,7 +48,8 @@ impl Allocations {
         sum
     }
 
-    /// Checks the agent after a new offer. A pool may shrink, so revocable resources count only if they are in that offer.
+    /// Checks the agent after a new offer. A pool may shrink, so revocable resources count only if
+    /// they are in that offer.
     fn check(&self, agent: &str, new_offer: &Resources) -> Result<(), String> {
         let counts =
             |resource: &Resource| !resource.revocable || new_offer.find_alike(resource).is_some();
@@ -57,10 +59,10 @@ impl Allocations {
             claimed += &claim.resources.filter(counts);
         }
         let total = self.totals.get(agent).cloned().unwrap_or_default();
-        // `claimed` is the offered plus the allocated resources. It can include a reservation that `total` lacks: a
-        // task that was launched on a failed RESERVE holds that reservation until the agent rejects the task. So
-        // compare `claimed` by quantity only. The offered resources must be part of `total` including their
-        // reservations.
+        // `claimed` is the offered plus the allocated resources. It can include a reservation that
+        // `total` lacks: a task that was launched on a failed RESERVE holds that reservation until
+        // the agent rejects the task. So compare `claimed` by quantity only. The offered resources
+        // must be part of `total` including their reservations.
         let amounts_fit =
             total.non_revocable().quantities().contains(&claimed.non_revocable().quantities())
                 && total.contains(&claimed.revocable());
@@ -82,7 +84,8 @@ impl Allocations {
                 self.totals.remove(id.as_str());
             }
             ViewChange::Offer(added) => {
-                // Decode the offer from its wire format, so that the check sees exactly what the framework receives.
+                // Decode the offer from its wire format, so that the check sees exactly what the
+                // framework receives.
                 let offer = v1::Offer::decode(added.encoded.clone()).map_err(|e| e.to_string())?;
                 let agent = offer.agent_id.value.clone();
                 let resources = unallocated(&offer.resources);
@@ -140,8 +143,9 @@ impl Invariant for NoDoubleOffer {
         }
     }
 
-    /// Checks that no resources have leaked. At the end of a run, no tasks are running, and frameworks neither accept
-    /// nor decline their offers. So every resource that some framework may use must be in an outstanding offer.
+    /// Checks that no resources have leaked. At the end of a run, no tasks are running, and
+    /// frameworks neither accept nor decline their offers. So every resource that some framework
+    /// may use must be in an outstanding offer.
     fn check_converged(&self, world: &World) -> Result<(), String> {
         let allocations = world.leader.and_then(|leader| self.masters.get(&leader));
         let allocations = allocations.ok_or("there is no leader")?;

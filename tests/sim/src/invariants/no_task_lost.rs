@@ -1,8 +1,8 @@
 //! `no-task-lost`: a launched task is known, or reported terminal or unreachable; no task vanishes.
 //!
-//! During faults, the master may only forget terminal tasks, and a task reported as permanently ended must not run. At
-//! the end, each framework must know the outcome of all its tasks, and no task may remain in the master, the log, the
-//! agents or the hosts.
+//! During faults, the master may only forget terminal tasks, and a task reported as permanently
+//! ended must not run. At the end, each framework must know the outcome of all its tasks, and no
+//! task may remain in the master, the log, the agents or the hosts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,9 +24,9 @@ pub(super) struct NoTaskLost {
     ended: BTreeSet<TaskKey>,
 }
 
-/// Returns true if a terminal update that the master itself generates with this reason is final: the task will never
-/// run again. Updates with other reasons, such as an unreachable agent or an unknown task, are not final, because the
-/// task may turn out to be still running.
+/// Returns true if a terminal update that the master itself generates with this reason is final:
+/// the task will never run again. Updates with other reasons, such as an unreachable agent or an
+/// unknown task, are not final, because the task may turn out to be still running.
 fn is_final(reason: Reason) -> bool {
     matches!(reason, Reason::AgentDisconnected | Reason::AgentRestarted)
 }

@@ -1,8 +1,8 @@
-//! `no-volume-lost`: only an explicit destroy deletes a persistent volume's data, and a volume is never offered to
-//! another role.
+//! `no-volume-lost`: only an explicit destroy deletes a persistent volume's data, and a volume is
+//! never offered to another role.
 //!
-//! The checker tracks the agents' configured volumes, the CREATE and DESTROY operations in the log, and the number of
-//! writes to each volume.
+//! The checker tracks the agents' configured volumes, the CREATE and DESTROY operations in the log,
+//! and the number of writes to each volume.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -124,16 +124,18 @@ impl Invariant for NoVolumeLost {
             Fact::Committed { command, .. } => match &command.command {
                 Some(Kind::PutAgent(put)) => {
                     let agent = put.agent.clone().unwrap_or_default();
-                    // Skip an agent that is unreachable or gone. The registry keeps only the identity of such an agent,
-                    // not its volumes. The agent reports its volumes again when it returns.
+                    // Skip an agent that is unreachable or gone. The registry keeps only the
+                    // identity of such an agent, not its volumes. The agent reports its volumes
+                    // again when it returns.
                     if agent.state() != agent_record::State::Admitted {
                         return Ok(());
                     }
                     let info = agent.info.unwrap_or_default();
                     let id = info.id.as_ref().map(|id| id.value.clone()).unwrap_or_default();
                     let configured = volumes(&info.resources);
-                    // Treat all volumes that the agent already has as if a CREATE had requested them. A host keeps its
-                    // volumes when it rejoins under a new agent id, but the log has no CREATE for that new id.
+                    // Treat all volumes that the agent already has as if a CREATE had requested
+                    // them. A host keeps its volumes when it rejoins under a new agent id, but the
+                    // log has no CREATE for that new id.
                     let total = volumes(&agent.total_resources);
                     self.created.entry(id.clone()).or_default().extend(total.iter().cloned());
                     let before =
@@ -155,9 +157,10 @@ impl Invariant for NoVolumeLost {
             Fact::WritesVolume { agent, volume, write_count } => {
                 return self.check_write(*agent, volume, *write_count);
             }
-            // Check only the offers that frameworks actually receive. The offers in a deposed leader's internal state
-            // may be wrong, because that leader may assign an agent id that the new leader has given to another agent.
-            // Frameworks never receive those offers, because the deposed leader cannot commit the assignment.
+            // Check only the offers that frameworks actually receive. The offers in a deposed
+            // leader's internal state may be wrong, because that leader may assign an agent id that
+            // the new leader has given to another agent. Frameworks never receive those offers,
+            // because the deposed leader cannot commit the assignment.
             Fact::SentToFramework { event, .. } => {
                 for offer in event.offers.iter().flat_map(|offers| &offers.offers) {
                     self.check_offer(offer)?;

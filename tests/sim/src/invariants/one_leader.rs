@@ -54,9 +54,9 @@ impl Invariant for OneLeader {
             }
             Fact::SentToAgent { agent, term, message: ToAgent::Registered(_), .. } => {
                 let reported = self.reported_terms.get(agent).copied().unwrap_or_default();
-                // A master must not admit an agent whose `reported` term is higher than the master's own term. Skip the
-                // check if that report is outdated, because the agent has since registered with a master of an even
-                // higher term (`accepted`).
+                // A master must not admit an agent whose `reported` term is higher than the
+                // master's own term. Skip the check if that report is outdated, because the agent
+                // has since registered with a master of an even higher term (`accepted`).
                 let accepted = self.accepted_terms.get(agent).copied().unwrap_or_default();
                 if reported > *term && accepted <= reported {
                     return Err(format!(

@@ -1,5 +1,6 @@
-//! `persist-before-confirm`: masters and agents persist a state change before they tell another process about it.
-//! Otherwise a crash could undo a change that the other process already relies on.
+//! `persist-before-confirm`: masters and agents persist a state change before they tell another
+//! process about it. Otherwise a crash could undo a change that the other process already relies
+//! on.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,11 +23,11 @@ pub(super) struct PersistBeforeConfirm {
     terminal_updates: BTreeMap<Vec<u8>, TaskKey>,
     /// The agent id that each simulated agent received at its latest registration.
     agent_ids: BTreeMap<usize, String>,
-    /// UUIDs of all status updates that an agent has ever persisted. Checking the agent's current records would not do,
-    /// because an update may be deleted from them before it is sent.
+    /// UUIDs of all status updates that an agent has ever persisted. Checking the agent's current
+    /// records would not do, because an update may be deleted from them before it is sent.
     persisted_uuids: BTreeSet<Vec<u8>>,
-    /// Agents that are leaving or have left the cluster. An agent stays in this set until it launches a task under a
-    /// new agent id.
+    /// Agents that are leaving or have left the cluster. An agent stays in this set until it
+    /// launches a task under a new agent id.
     leaving: BTreeSet<usize>,
 }
 
@@ -53,9 +54,9 @@ impl PersistBeforeConfirm {
                 let framework = FrameworkId::from(owner.map_or("", |id| id.value.as_str()));
                 let info = v1::TaskInfo::decode(run.task_info.as_ref()).unwrap_or_default();
                 let key = (framework, TaskId::from(&info.task_id));
-                // Before a master sends a launch, the registry must hold a record of that launch (a placement). The
-                // record may be missing if the framework was removed, because the removal deletes the framework's
-                // placements.
+                // Before a master sends a launch, the registry must hold a record of that launch (a
+                // placement). The record may be missing if the framework was removed, because the
+                // removal deletes the framework's placements.
                 let removed = registry.frameworks.get(&key.0).is_none_or(|framework| {
                     framework.state() == framework_record::State::Completed
                 });
@@ -76,9 +77,9 @@ impl PersistBeforeConfirm {
                     return Ok(());
                 };
                 let key = (FrameworkId::from(key.0.as_str()), TaskId::from(key.1.as_str()));
-                // Once an agent is told that a terminal update was acknowledged, the registry must no longer place the
-                // task on that agent. A placement on another agent is allowed: it belongs to a different launch with
-                // the same task id.
+                // Once an agent is told that a terminal update was acknowledged, the registry must
+                // no longer place the task on that agent. A placement on another agent is allowed:
+                // it belongs to a different launch with the same task id.
                 let agent_id = self.agent_ids.get(&agent);
                 let stored_placement = registry.placements.get(&key);
                 match stored_placement
@@ -121,9 +122,10 @@ fn check_sent_to_master(
                 let info = v1::TaskInfo::decode(task.task_info.as_ref()).unwrap_or_default();
                 let key = (task.framework_id.clone(), info.task_id.value);
                 let record = written.tasks.get(&key);
-                // Accept any task status that the agent has ever persisted, not only the latest. The agent may have
-                // held back the `Register` message until its new agent info was synced, and the task's status may have
-                // changed meanwhile. The agent reports the newer status in a separate update.
+                // Accept any task status that the agent has ever persisted, not only the latest.
+                // The agent may have held back the `Register` message until its new agent info was
+                // synced, and the task's status may have changed meanwhile. The agent reports the
+                // newer status in a separate update.
                 let reported = task.latest.as_ref();
                 let was_persisted =
                     reported.is_some_and(|status| persisted_uuids.contains(status.uuid()));
@@ -138,8 +140,9 @@ fn check_sent_to_master(
         ToMaster::StatusUpdate(update) => {
             let Some(status) = &update.status else { return Ok(()) };
             let key = (update.framework_id.clone(), status.task_id.value.clone());
-            // An agent must persist every status update before sending it. The one exception is its answer to a KILL of
-            // a task that it does not know, which is recognised by its reason and its missing container status.
+            // An agent must persist every status update before sending it. The one exception is its
+            // answer to a KILL of a task that it does not know, which is recognised by its reason
+            // and its missing container status.
             let is_kill_answer = status.reason() == v1::task_status::Reason::ExecutorTerminated
                 && status.container_status.is_none();
             match is_kill_answer || persisted_uuids.contains(status.uuid()) {
@@ -162,8 +165,9 @@ impl Invariant for PersistBeforeConfirm {
                 self.check_sent_to_agent(*agent, message, registry)
             }
             Fact::SentToFramework { event, registry, deposed, .. } => {
-                // Skip offers of a deposed leader, which may offer an agent that the new leader has removed. Such an
-                // offer is harmless, because a deposed leader cannot commit an ACCEPT.
+                // Skip offers of a deposed leader, which may offer an agent that the new leader has
+                // removed. Such an offer is harmless, because a deposed leader cannot commit an
+                // ACCEPT.
                 let offers = event.offers.iter().filter(|_| !deposed);
                 for offer in offers.flat_map(|offers| &offers.offers) {
                     let id = AgentId::from(&offer.agent_id);
@@ -203,8 +207,9 @@ impl Invariant for PersistBeforeConfirm {
                 Ok(())
             }
             Fact::SentToMaster { agent, message, written } => {
-                // Do not compare the `Register` message of an agent that is leaving the cluster with the agent's store.
-                // The agent may have queued the message and then deleted its id from the store, so the two may differ.
+                // Do not compare the `Register` message of an agent that is leaving the cluster
+                // with the agent's store. The agent may have queued the message and then deleted
+                // its id from the store, so the two may differ.
                 let is_register = matches!(message, ToMaster::Register(_));
                 match is_register && self.leaving.contains(agent) {
                     true => Ok(()),
@@ -232,9 +237,10 @@ impl Invariant for PersistBeforeConfirm {
                         self.leaving.remove(agent);
                         Ok(())
                     }
-                    // An agent that is leaving the cluster may launch a container although its id is no longer on disk.
-                    // It queued the launch before it deleted the id. The agent then destroys the container. If it
-                    // crashes before that, the container becomes an orphan.
+                    // An agent that is leaving the cluster may launch a container although its id
+                    // is no longer on disk. It queued the launch before it deleted the id. The
+                    // agent then destroys the container. If it crashes before that, the container
+                    // becomes an orphan.
                     None if self.leaving.contains(agent) => Ok(()),
                     None => {
                         Err(format!("task {key:?} is launched by an agent whose id is not on disk"))

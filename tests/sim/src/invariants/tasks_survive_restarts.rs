@@ -1,8 +1,10 @@
-//! `tasks-survive-restarts`: tasks keep running when agent, launcher, master or framework crash and restart.
+//! `tasks-survive-restarts`: tasks keep running when agent, launcher, master or framework crash and
+//! restart.
 //!
-//! An agent may only signal or destroy a running command for an external reason: a kill request, the removal of the
-//! framework, an exceeded resource or time limit, an eviction, a drain, the failure of a task of the same group, or the agent leaving the
-//! cluster. A pod must outlive its tasks.
+//! An agent may only signal or destroy a running command for an external reason: a kill request,
+//! the removal of the framework, an exceeded resource or time limit, an eviction, a drain, the
+//! failure of a task of the same group, or the agent leaving the cluster. A pod must outlive its
+//! tasks.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,5 @@
-//! `updates-in-order`: status updates arrive at least once, in order, and are forgotten only after the
-//! framework acknowledged them.
+//! `updates-in-order`: status updates arrive at least once, in order, and are forgotten only after
+//! the framework acknowledged them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,11 +28,12 @@ pub(super) struct UpdatesInOrder {
     created: BTreeMap<Uuid16, CreatedUpdate>,
     /// UUID of the latest status update of each task launch.
     latest_updates: BTreeMap<Launch, Uuid16>,
-    /// UUIDs of the updates that answer a KILL of an unknown task. They are sent only once, and are not ordered
-    /// relative to the updates of any launch.
+    /// UUIDs of the updates that answer a KILL of an unknown task. They are sent only once, and are
+    /// not ordered relative to the updates of any launch.
     kill_answers: BTreeSet<Uuid16>,
     acknowledged: BTreeSet<Uuid16>,
-    /// Ids of removed frameworks. A removed framework does not have to acknowledge the updates of its tasks.
+    /// Ids of removed frameworks. A removed framework does not have to acknowledge the updates of
+    /// its tasks.
     completed_frameworks: BTreeSet<String>,
 }
 
@@ -50,8 +51,9 @@ impl UpdatesInOrder {
             if self.created.contains_key(&id) {
                 continue;
             }
-            // Find the previous update of the same launch. A record without a container id belongs to a launch that the
-            // agent rejected. Such a launch has only one update, so there is no previous update.
+            // Find the previous update of the same launch. A record without a container id belongs
+            // to a launch that the agent rejected. Such a launch has only one update, so there is
+            // no previous update.
             let previous = match record.container_id.is_empty() {
                 true => None,
                 false => self.latest_updates.insert(launch.clone(), id),

@@ -1,7 +1,8 @@
-//! Simulated clients that send reads and writes, usually to the leader, and record them for the linearizability check.
+//! Simulated clients that send reads and writes, usually to the leader, and record them for the
+//! linearizability check.
 //!
-//! The values that they read and write are the weights of roles. The check treats each weight as one register. Writes
-//! are real registry commands, and reads come from the real registry.
+//! The values that they read and write are the weights of roles. The check treats each weight as
+//! one register. Writes are real registry commands, and reads come from the real registry.
 
 use std::collections::BTreeMap;
 
@@ -46,7 +47,8 @@ enum RequestKind {
     Read {
         role: usize,
     },
-    /// A change to the group's membership. It is left out of the history that is checked for linearizability.
+    /// A change to the group's membership. It is left out of the history that is checked for
+    /// linearizability.
     MembershipChange,
 }
 
@@ -71,7 +73,8 @@ pub(crate) struct Clients {
     /// Unanswered requests, by request id (token).
     pending: BTreeMap<u64, PendingRequest>,
     next_token: u64,
-    /// A logical clock for the linearizability check. It gives the start and the end of each request a unique time.
+    /// A logical clock for the linearizability check. It gives the start and the end of each
+    /// request a unique time.
     clock: u64,
     pub(crate) reads: u64,
     pub(crate) writes: u64,
@@ -110,8 +113,8 @@ impl Clients {
     }
 
     pub(crate) fn write(&mut self, member: u64, role: usize) -> (u64, Request) {
-        // Use the request's id, which is unique, as the value to write. The linearizability check requires that no
-        // value is written twice.
+        // Use the request's id, which is unique, as the value to write. The linearizability check
+        // requires that no value is written twice.
         let value = self.next_token;
         let token = self.add_pending(member, RequestKind::Write { role, value });
         (token, Request::Propose(self.entry(role, value)))
@@ -121,8 +124,8 @@ impl Clients {
         self.add_pending(member, RequestKind::MembershipChange)
     }
 
-    /// Builds a log entry that sets the weight of `role` to `value`. The entry often also adds or removes a framework
-    /// or task record, so that the registry holds more than just weights.
+    /// Builds a log entry that sets the weight of `role` to `value`. The entry often also adds or
+    /// removes a framework or task record, so that the registry holds more than just weights.
     fn entry(&mut self, role: usize, value: u64) -> Vec<u8> {
         let weight = WeightInfo { role: Some(ROLES[role].to_owned()), weight: value as f64 };
         let mut kinds = vec![Kind::PutWeights(PutWeights { weights: vec![weight] })];
@@ -180,8 +183,9 @@ impl Clients {
                 let value = weights.get(ROLES[role]).map_or(INITIAL, |weight| *weight as u64);
                 (role, Call::Read(value), returned)
             }
-            // Do not record membership changes and refused requests in the history. If a client later reads the value
-            // of a refused write, the linearizability check finds no matching write and fails.
+            // Do not record membership changes and refused requests in the history. If a client
+            // later reads the value of a refused write, the linearizability check finds no matching
+            // write and fails.
             (RequestKind::MembershipChange, _) | (_, Answer::Refused(_)) => return Ok(()),
             (kind, answer) => {
                 return Err(format!(

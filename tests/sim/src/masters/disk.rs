@@ -13,10 +13,11 @@ use crate::registry::store::layout;
 pub enum Disks {
     /// Simulated disks that can lose power, fill up, fail, and kill the process during a write.
     Faulty,
-    /// Simulated disks without disk faults. The run injects only those faults that also work with real disks, such as
-    /// crashes and partitions.
+    /// Simulated disks without disk faults. The run injects only those faults that also work with
+    /// real disks, such as crashes and partitions.
     Healthy,
-    /// RocksDB on real files. Gives the same trace as [`Disks::Healthy`], but takes ten times as long.
+    /// RocksDB on real files. Gives the same trace as [`Disks::Healthy`], but takes ten times as
+    /// long.
     Real,
 }
 
@@ -27,8 +28,8 @@ pub(crate) enum Disk {
 }
 
 impl Disk {
-    /// Creates an empty disk. A real disk is a new subdirectory of `dir`. A simulated disk keeps the store in memory,
-    /// and uses `dir` only for other files, such as an incoming snapshot.
+    /// Creates an empty disk. A real disk is a new subdirectory of `dir`. A simulated disk keeps
+    /// the store in memory, and uses `dir` only for other files, such as an incoming snapshot.
     pub(crate) fn new(disks: Disks, dir: &Path) -> Self {
         match disks {
             Disks::Faulty | Disks::Healthy => Disk::Simulated(simulated::Disk::new(dir)),

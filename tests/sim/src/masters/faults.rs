@@ -10,7 +10,8 @@ use crate::world::MS;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Dies,
-    /// The process crashes just as its raft node emits an output, such as a message to another master.
+    /// The process crashes just as its raft node emits an output, such as a message to another
+    /// master.
     DiesSending,
     /// The process, or its whole machine, dies during one of the next writes.
     DiesWriting,
@@ -18,7 +19,8 @@ enum Kind {
     /// All machines lose power at the same time.
     AllLosePower,
     DiskFails,
-    /// The disk is full. Writes block until there is space again, which stalls the replicated log's thread.
+    /// The disk is full. Writes block until there is space again, which stalls the replicated log's
+    /// thread.
     DiskFull,
     /// The master is blocked for a while, as if its disk or machine were busy.
     Stalls,
@@ -36,8 +38,8 @@ enum Kind {
     MasterLeaves,
 }
 
-/// Each kind of fault, its relative frequency, and whether it can be injected on real disks. Each run enables only a
-/// subset of the kinds, chosen from its seed.
+/// Each kind of fault, its relative frequency, and whether it can be injected on real disks. Each
+/// run enables only a subset of the kinds, chosen from its seed.
 const KINDS: [(Kind, u64, bool); 17] = [
     (Kind::Dies, 10, true),
     (Kind::DiesSending, 6, true),
@@ -179,7 +181,8 @@ impl World {
                 self.network.delay_max_ns = short_ns;
             }
             Kind::HandsOver => self.act(leader, |node, _| {
-                // Ignore the error: raft refuses the leadership transfer if the target cannot become leader.
+                // Ignore the error: raft refuses the leadership transfer if the target cannot
+                // become leader.
                 let _ = node.transfer_leader(other);
                 Ok(())
             }),

@@ -1,5 +1,6 @@
-//! Checkers for the invariants of a group of masters, one per file. The invariant `linearizable` has no file here: the
-//! crate `mezzo-tests-linearizability` checks it at the end of a run, from the clients' recorded reads and writes.
+//! Checkers for the invariants of a group of masters, one per file. The invariant `linearizable`
+//! has no file here: the crate `mezzo-tests-linearizability` checks it at the end of a run, from
+//! the clients' recorded reads and writes.
 
 mod one_leader_per_term;
 mod registries_agree;

@@ -20,16 +20,19 @@ pub(crate) struct Member {
     pub(crate) incarnation: u64,
     /// Time until which the member is blocked by a busy disk or machine.
     pub(crate) stalled_until: u64,
-    /// If true, an injected crash also cuts the machine's power, so unsynced writes may be lost. This applies to
-    /// crashes during a disk write and to crashes while the raft node emits an output, such as a message.
+    /// If true, an injected crash also cuts the machine's power, so unsynced writes may be lost.
+    /// This applies to crashes during a disk write and to crashes while the raft node emits an
+    /// output, such as a message.
     pub(crate) crash_loses_power: bool,
 }
 
 impl Member {
-    /// Interval of the raft timer (a tick) on a clock without drift. The election timeout is 10 to 20 ticks.
+    /// Interval of the raft timer (a tick) on a clock without drift. The election timeout is 10 to
+    /// 20 ticks.
     pub(crate) const TICK_NS: u64 = 50 * MS;
 
-    /// Creates a member. `founders` lists the initial members of the group, and is empty for a master that joins later.
+    /// Creates a member. `founders` lists the initial members of the group, and is empty for a
+    /// master that joins later.
     pub(crate) fn new(
         id: u64,
         founders: &[u64],

@@ -32,8 +32,8 @@ impl Monitor {
         }
     }
 
-    /// Checks an event that the replicated log delivered to `member`. `previous` is the index of the previous
-    /// entry that the member received.
+    /// Checks an event that the replicated log delivered to `member`. `previous` is the index of
+    /// the previous entry that the member received.
     pub(crate) fn check_event(&mut self, member: u64, previous: u64, event: &LogEvent) {
         let result = match event {
             LogEvent::Committed { index, term, payload, token } => {
@@ -54,14 +54,15 @@ impl Monitor {
         self.check(ResponsesMatchLog::NAME, result);
     }
 
-    /// Checks that `member` has persisted in `store` the state that this outgoing raft message reports, such as a vote.
+    /// Checks that `member` has persisted in `store` the state that this outgoing raft message
+    /// reports, such as a vote.
     pub(crate) fn check_message(&mut self, member: u64, store: &Store, message: &[u8]) {
         let result = check_promises(store, message);
         self.check("written-before-sent", result.map_err(|detail| format!("{member}: {detail}")));
     }
 
-    /// Checks a member's applied index after it has installed a snapshot. The new applied index `after` must lie
-    /// between the old applied index `before` and the snapshot's `index`.
+    /// Checks a member's applied index after it has installed a snapshot. The new applied index
+    /// `after` must lie between the old applied index `before` and the snapshot's `index`.
     pub(crate) fn check_restored(&mut self, member: u64, before: u64, after: u64, index: u64) {
         if !(before..=index).contains(&after) {
             let detail = format!(

@@ -12,8 +12,8 @@ use crate::world::MS;
 /// A snapshot transfer in progress.
 pub(crate) struct Transfer {
     recipient: Recipient,
-    /// The number of process starts of the sender and of the receiver when the transfer began. The transfer fails if
-    /// either process has died or restarted since.
+    /// The number of process starts of the sender and of the receiver when the transfer began. The
+    /// transfer fails if either process has died or restarted since.
     incarnations: [u64; 2],
     frames: std::vec::IntoIter<Vec<u8>>,
     spool: Option<Spool>,
@@ -91,8 +91,8 @@ impl World {
         }
         self.note(format_args!("{from} -> {to}: {}", describe(message)));
         self.act(to, |node, emit| {
-            // Ignore the error. It only means that the node rejected this message, for example because the sender was
-            // removed from the group.
+            // Ignore the error. It only means that the node rejected this message, for example
+            // because the sender was removed from the group.
             let _ = node.step(Some(from), message, emit);
             Ok(())
         });

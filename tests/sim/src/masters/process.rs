@@ -1,5 +1,5 @@
-//! A simulated master process: a raft node that the simulation drives step by step, and the code that applies its
-//! committed entries to the registry.
+//! A simulated master process: a raft node that the simulation drives step by step, and the code
+//! that applies its committed entries to the registry.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -18,12 +18,14 @@ use crate::registry::store::{RegistryError, RegistryStore};
 /// The in-memory state of a master, which a crash destroys.
 pub(crate) struct Process {
     pub(crate) node: Node,
-    /// If set, the process crashes after its raft node has emitted this many more effects, such as messages.
+    /// If set, the process crashes after its raft node has emitted this many more effects, such as
+    /// messages.
     pub(crate) dies_at_effect: Option<u32>,
     consumer: Consumer,
 }
 
-/// The receiver of the replicated log's events in a master. It applies committed entries to the registry.
+/// The receiver of the replicated log's events in a master. It applies committed entries to the
+/// registry.
 struct Consumer {
     id: u64,
     store: RegistryStore,
@@ -93,9 +95,10 @@ impl Process {
         Ok(Self { node, dies_at_effect: None, consumer })
     }
 
-    /// Applies `action` to the raft node, then lets the node do its pending work. If `is_busy` is set, a leader may
-    /// skip the wait for its disk sync, as a real leader does under load. The node's outputs, such as messages, are
-    /// appended to `effects`, even if the process then crashes.
+    /// Applies `action` to the raft node, then lets the node do its pending work. If `is_busy` is
+    /// set, a leader may skip the wait for its disk sync, as a real leader does under load. The
+    /// node's outputs, such as messages, are appended to `effects`, even if the process then
+    /// crashes.
     pub(crate) fn act(
         &mut self,
         is_busy: bool,
@@ -132,12 +135,14 @@ impl Process {
         })
     }
 
-    /// Returns true if the replicated log has delivered events that this master has not processed yet.
+    /// Returns true if the replicated log has delivered events that this master has not processed
+    /// yet.
     pub(crate) fn is_behind(&self) -> bool {
         !self.consumer.waiting.is_empty()
     }
 
-    /// Processes up to `limit` events from the replicated log, and reports the last applied index to the raft node.
+    /// Processes up to `limit` events from the replicated log, and reports the last applied index
+    /// to the raft node.
     pub(crate) fn consume(&mut self, limit: usize, monitor: &mut Monitor) -> Result<(), Exit> {
         let Self { node, consumer, .. } = self;
         catch_crash(|| {
@@ -177,12 +182,13 @@ impl Consumer {
         match event {
             LogEvent::Committed { index, .. } => self.delivered = index,
             LogEvent::Restored { index } => self.delivered = index,
-            // The replicated log is about to install a snapshot. It waits until the master has processed all earlier
-            // events and released `hold`.
+            // The replicated log is about to install a snapshot. It waits until the master has
+            // processed all earlier events and released `hold`.
             LogEvent::Restoring { hold } => {
                 while let Some(event) = self.waiting.pop_front() {
-                    // If an event cannot be processed, return without calling `hold.release()`. The replicated log then
-                    // stops instead of installing the snapshot, as it would if the process had exited.
+                    // If an event cannot be processed, return without calling `hold.release()`. The
+                    // replicated log then stops instead of installing the snapshot, as it would if
+                    // the process had exited.
                     if self.apply_event(event, monitor).is_err() {
                         return;
                     }

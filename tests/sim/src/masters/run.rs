@@ -14,8 +14,9 @@ use crate::world::MS;
 /// Time for which clients continue after the last fault, so that they observe the final state.
 const CLIENTS_CONTINUE_NS: u64 = 3_000 * MS;
 
-/// Virtual time within which the masters must converge after the clients have stopped. It must exceed the longest delay
-/// in the replicated log: a leader may wait 16 election timeouts before it retries a failed snapshot transfer.
+/// Virtual time within which the masters must converge after the clients have stopped. It must
+/// exceed the longest delay in the replicated log: a leader may wait 16 election timeouts before it
+/// retries a failed snapshot transfer.
 const CONVERGENCE_TIMEOUT_NS: u64 = 120_000 * MS;
 
 /// Interval between convergence checks.
@@ -34,7 +35,8 @@ pub fn run(seed: u64, steps: u64, keep_trace: bool, disks: Disks) -> Outcome {
     if let Err(panic) = result {
         world.monitor.fail("no-panic", panic_text(&*panic));
     }
-    // Check that the clients' reads and writes are linearizable, even if another invariant has already failed.
+    // Check that the clients' reads and writes are linearizable, even if another invariant has
+    // already failed.
     if let Err(violation) = world.clients.check_linearizable() {
         world.monitor.fail("linearizable", violation.to_string());
     }
@@ -93,7 +95,8 @@ impl World {
         self.note(format_args!("fault injection has ended"));
     }
 
-    /// Checks that there is one leader, and that all members of its group have the same state as the leader.
+    /// Checks that there is one leader, and that all members of its group have the same state as
+    /// the leader.
     ///
     /// # Errors
     /// Describes the first difference.

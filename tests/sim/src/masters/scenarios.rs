@@ -1,5 +1,6 @@
-//! Scripted scenarios for a group of masters, without random faults. They cover sequences of events that random runs
-//! rarely reach, and crashes at specific fault points. The invariants are checked as in every run.
+//! Scripted scenarios for a group of masters, without random faults. They cover sequences of events
+//! that random runs rarely reach, and crashes at specific fault points. The invariants are checked
+//! as in every run.
 
 mod crashes;
 mod elections;
@@ -25,8 +26,8 @@ const CLIENTS_CONTINUE_NS: u64 = 300 * MS;
 const TIMEOUT_NS: u64 = 60_000 * MS;
 
 impl World {
-    /// Returns a converged group of `count` masters with accurate clocks and a reliable network. Each log retains
-    /// `retain_bytes` of entries.
+    /// Returns a converged group of `count` masters with accurate clocks and a reliable network.
+    /// Each log retains `retain_bytes` of entries.
     fn scenario(count: u64, retain_bytes: u64, disks: Disks) -> Self {
         let mut world = World::empty(Rng::new(11, 2), 0, true, disks);
         world.retain_bytes = retain_bytes;
@@ -130,7 +131,8 @@ impl World {
         self.network.cut(&Vec::from_iter(cuts));
     }
 
-    /// Makes member `id` start an election after `ticks` raft ticks, unless it hears from a leader first.
+    /// Makes member `id` start an election after `ticks` raft ticks, unless it hears from a leader
+    /// first.
     fn forget_leader(&mut self, id: u64, ticks: usize) {
         self.act(id, |node, _| {
             node.forget_leader(ticks);
@@ -143,7 +145,8 @@ impl World {
         self.run_for(ticks * Member::TICK_NS);
     }
 
-    /// Returns a group of three whose third member is down and has missed entries that are already compacted.
+    /// Returns a group of three whose third member is down and has missed entries that are already
+    /// compacted.
     fn with_one_behind(disks: Disks) -> Self {
         let mut world = World::scenario(3, 100, disks);
         world.kill(3, false);
@@ -158,8 +161,8 @@ impl World {
         store.load().expect("the registry should load").1
     }
 
-    /// Returns true if member `id` no longer needs a snapshot: its log reaches at least to the last entry that the
-    /// leader has compacted.
+    /// Returns true if member `id` no longer needs a snapshot: its log reaches at least to the last
+    /// entry that the leader has compacted.
     fn has_caught_up(&self, id: u64) -> bool {
         let process = self.members[&id].process.as_ref();
         let last = process.map_or(0, |process| process.node.status().last_index);

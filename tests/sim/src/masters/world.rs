@@ -22,8 +22,9 @@ use crate::world::MS;
 /// Number of clients.
 pub(crate) const CLIENTS: u64 = 3;
 
-/// A scheduled event. An `incarnation` field holds the number of times that the member's process had started
-/// when the event was scheduled. The event is dropped if the process has restarted since.
+/// A scheduled event. An `incarnation` field holds the number of times that the member's process
+/// had started when the event was scheduled. The event is dropped if the process has restarted
+/// since.
 #[derive(Debug)]
 pub(crate) enum SimEvent {
     Start {
@@ -109,7 +110,8 @@ pub(crate) struct World {
     pub(crate) disks: Disks,
     /// Total size, in bytes, of the recent entries that each member keeps when it compacts its log.
     pub(crate) retain_bytes: u64,
-    /// Temporary directory for the members' real files: incoming snapshots and, with `Disks::Real`, the RocksDB stores.
+    /// Temporary directory for the members' real files: incoming snapshots and, with `Disks::Real`,
+    /// the RocksDB stores.
     dir: TempDir,
 }
 
@@ -118,7 +120,8 @@ impl World {
         let mut rng = Rng::new(seed, 2);
         let count = [1, 3, 3, 3, 5][rng.below(5) as usize];
         let mut world = Self::empty(rng, steps, keep_trace, disks);
-        // Choose how much of the log survives compaction: a few entries, a few dozen entries, or all entries.
+        // Choose how much of the log survives compaction: a few entries, a few dozen entries, or
+        // all entries.
         world.retain_bytes = [200, 1_500, 1 << 20][world.rng.below(3) as usize];
         world.add_founders(count);
         (0..CLIENTS).for_each(|_| world.queue.push(0, SimEvent::ClientTick));
@@ -237,7 +240,8 @@ impl World {
         alive.map(|member| member.id).collect()
     }
 
-    /// Returns the ids of all running members that believe they are the leader. A deposed leader may be among them.
+    /// Returns the ids of all running members that believe they are the leader. A deposed leader
+    /// may be among them.
     pub(crate) fn leaders(&self) -> Vec<u64> {
         let is_leader = |member: &&Member| {
             member.process.as_ref().is_some_and(|process| process.node.is_leader())
@@ -264,8 +268,8 @@ impl World {
         let (incarnation, tick_ns) = (member.incarnation, member.tick_ns);
         self.note(format_args!("{id} starts"));
         self.queue.push(self.now_ns + tick_ns, SimEvent::Tick { member: id, incarnation });
-        // Start the raft node as a real master does: a single master campaigns at once, and a member of a larger group
-        // campaigns after a few ticks unless it hears from a leader.
+        // Start the raft node as a real master does: a single master campaigns at once, and a
+        // member of a larger group campaigns after a few ticks unless it hears from a leader.
         self.act(id, |node, emit| {
             node.drive(emit)?;
             if node.is_alone() {
@@ -325,8 +329,8 @@ impl World {
         self.handle_exit(id, result);
     }
 
-    /// Handles the exit of member `id`: cleans up and schedules a restart. Does nothing if `result` is `Ok`, which
-    /// means that the process still runs.
+    /// Handles the exit of member `id`: cleans up and schedules a restart. Does nothing if `result`
+    /// is `Ok`, which means that the process still runs.
     pub(crate) fn handle_exit(&mut self, id: u64, result: Result<(), Exit>) {
         let Err(exit) = result else { return };
         let Some(member) = self.members.get(&id) else { return };
@@ -354,7 +358,8 @@ impl World {
         self.queue.push(self.now_ns + delay, SimEvent::Start { member: id });
     }
 
-    /// Kills a process. If `loses_power` is set, its machine also loses power, and unsynced writes may be lost.
+    /// Kills a process. If `loses_power` is set, its machine also loses power, and unsynced writes
+    /// may be lost.
     pub(crate) fn kill(&mut self, id: u64, loses_power: bool) {
         let Some(member) = self.members.get_mut(&id) else { return };
         if member.process.take().is_none() && !loses_power {

@@ -1,5 +1,5 @@
-//! Checks that the simulation finds each deliberate bug, through any invariant, and that the same seed passes without
-//! the bug.
+//! Checks that the simulation finds each deliberate bug, through any invariant, and that the same
+//! seed passes without the bug.
 
 use mezzo_tests_sim::{STEPS, Tier};
 use mezzo_types::deliberate_bug::{Bug, switch};

@@ -1,5 +1,5 @@
-//! Simulates groups of masters with the real replicated log (tier 2). These seeds must pass after every change to the
-//! log, the store or the registry.
+//! Simulates groups of masters with the real replicated log (tier 2). These seeds must pass after
+//! every change to the log, the store or the registry.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Seeds that every change must pass: a fixed set, and fresh seeds so that each run of the suite `seeds` explores new cases.
+//! Seeds that every change must pass: a fixed set, and fresh seeds so that each run of the suite
+//! `seeds` explores new cases.
 
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
-//! Locks that block the readers of an output file while rotation removes the start of that file, which changes the
-//! offsets of the remaining bytes.
+//! Locks that block the readers of an output file while rotation removes the start of that file,
+//! which changes the offsets of the remaining bytes.
 //!
-//! Each file has its own lock, because a task can delay system calls on its output file for hours, and the agent holds
-//! the lock during such calls.
+//! Each file has its own lock, because a task can delay system calls on its output file for hours,
+//! and the agent holds the lock during such calls.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};

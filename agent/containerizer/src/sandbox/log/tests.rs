@@ -13,7 +13,8 @@ struct Fixture {
 }
 
 impl Fixture {
-    /// Creates the fixture under `parent`. On tmpfs, holes can be punched but ranges cannot be collapsed.
+    /// Creates the fixture under `parent`. On tmpfs, holes can be punched but ranges cannot be
+    /// collapsed.
     fn new(parent: &Path) -> Fixture {
         let directory = tempfile::tempdir_in(parent).expect("tempdir");
         let probed = Method::probe(File::open(directory.path()).expect("opens"));
@@ -55,7 +56,8 @@ impl Fixture {
     }
 }
 
-/// Returns a fixture on disk and a fixture on tmpfs, to cover both collapsing a range and punching a hole.
+/// Returns a fixture on disk and a fixture on tmpfs, to cover both collapsing a range and punching
+/// a hole.
 fn fixtures() -> [Fixture; 2] {
     let (disk, memory) = (Fixture::new(&std::env::temp_dir()), Fixture::new(Path::new("/dev/shm")));
     assert!(!memory.method.collapse, "tmpfs should not support collapsing a range");
@@ -88,8 +90,8 @@ fn keeps_pieces_in_order_and_drops_oldest() {
         assert_eq!(span.oldest, output.len() as u64 - kept.len() as u64);
         let names = std::fs::read_dir(fixture.directory.path()).expect("lists");
         assert_eq!(names.count(), 4, "stdout and three pieces");
-        // Rotation has deleted the first bytes of the output, so a read at position 0 starts at the oldest remaining
-        // byte.
+        // Rotation has deleted the first bytes of the output, so a read at position 0 starts at the
+        // oldest remaining byte.
         assert_eq!(log.read(0, 10).expect("reads").0, span.oldest);
         // Reading the files directly gives the same data.
         let mut files = Vec::new();
@@ -114,8 +116,8 @@ fn a_writer_that_never_stops_loses_nothing_and_doubles_nothing() {
                 output.chunks(70).for_each(|part| file.write_all(part).expect("writes"));
                 done.store(true, Ordering::Release);
             });
-            // This thread reads the output while it is written, like `tail -f`. It must see exactly the written bytes
-            // despite the rotations.
+            // This thread reads the output while it is written, like `tail -f`. It must see exactly
+            // the written bytes despite the rotations.
             let follower = scope.spawn(|| {
                 let log = fixture.log();
                 let mut seen = Vec::new();
@@ -206,7 +208,8 @@ fn does_not_follow_links_planted_by_task() {
     log.rotate(LIMITS, fixture.method).expect("rotates");
     assert_eq!(std::fs::read(&victim).expect("reads"), b"precious");
     assert!(fixture.read() == output);
-    // `Log::open` refuses an output file that the task has replaced with a hard link to another file.
+    // `Log::open` refuses an output file that the task has replaced with a hard link to another
+    // file.
     std::fs::remove_file(fixture.path("stdout")).expect("removes");
     std::fs::hard_link(&victim, fixture.path("stdout")).expect("links");
     Log::open(fixture.directory(), "stdout", None, LogLocks::default()).expect_err("a link");
@@ -225,8 +228,8 @@ fn does_not_open_a_pipe_that_replaces_the_output_file() {
     nix::unistd::mkfifo(&path, Mode::S_IRWXU).expect("the FIFO should be created");
     let reader = open(&path, OFlag::O_RDONLY | OFlag::O_NONBLOCK, Mode::empty()).expect("opens");
     Log::open(fixture.directory(), "stdout", None, LogLocks::default()).expect_err("a pipe");
-    // Check that `Log::open` never opened the pipe. If it had opened the pipe for writing and closed it, the reader
-    // would now get `POLLHUP`.
+    // Check that `Log::open` never opened the pipe. If it had opened the pipe for writing and
+    // closed it, the reader would now get `POLLHUP`.
     let mut poll_fds = [PollFd::new(reader.as_fd(), PollFlags::POLLIN)];
     assert_eq!(poll(&mut poll_fds, PollTimeout::ZERO), Ok(0));
 }
@@ -251,7 +254,8 @@ fn rotates_a_huge_hole_at_once_and_without_using_space() {
     }
 }
 
-/// Regression test: after `fallocate -l 900M stdout; head -c 6000 stdout`, rotation wrote 900 MB of zeros.
+/// Regression test: after `fallocate -l 900M stdout; head -c 6000 stdout`, rotation wrote 900 MB of
+/// zeros.
 #[test]
 fn does_not_copy_preallocated_space() {
     let fixture = Fixture::new(&std::env::temp_dir());
@@ -309,8 +313,8 @@ fn continues_reading_after_truncation() {
     assert_eq!(log.read(position, 100).expect("reads"), (position, Bytes::from("anew")));
 }
 
-/// A task can make a symbolic link slow to resolve. One read opens up to a hundred rotated files, so following links
-/// would multiply that delay.
+/// A task can make a symbolic link slow to resolve. One read opens up to a hundred rotated files,
+/// so following links would multiply that delay.
 #[test]
 fn ignores_link_in_place_of_rotated_file() {
     let fixture = Fixture::new(&std::env::temp_dir());

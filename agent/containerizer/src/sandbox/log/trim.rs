@@ -1,8 +1,8 @@
 //! Discards the older output of a running task without copying it, to free disk space.
 //!
-//! An empty `.1` records the position at which the remaining output starts, and the discarded part of the output file
-//! becomes a hole. Positions stay valid, so readers notice the gap. The hole comes last: after a crash, no reader
-//! mistakes it for output.
+//! An empty `.1` records the position at which the remaining output starts, and the discarded part
+//! of the output file becomes a hole. Positions stay valid, so readers notice the gap. The hole
+//! comes last: after a crash, no reader mistakes it for output.
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -12,8 +12,8 @@ use mezzo_agent_disk::Usage;
 use super::{Head, Log, Method, PIECES_MAX, punch_hole};
 
 impl Log {
-    /// Discards the output before the newest `tail_bytes`, and returns the freed disk space. A rotated file stays if it
-    /// has a part of that tail. Blocks until a running rotation has ended.
+    /// Discards the output before the newest `tail_bytes`, and returns the freed disk space. A
+    /// rotated file stays if it has a part of that tail. Blocks until a running rotation has ended.
     pub(crate) fn trim(&self, tail_bytes: u64, method: Method) -> io::Result<u64> {
         let _turn = self.lock.rewriting.lock();
         let _guard = self.lock().write();

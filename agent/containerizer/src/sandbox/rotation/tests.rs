@@ -79,7 +79,8 @@ fn rotates_while_blocking_thread_pool_is_full() {
     wait_until("the rotation", || sandbox.path().join("stdout.1").exists());
 }
 
-/// Regression test: a task made the agent copy the same 100 MB every second, by changing the file during each copy.
+/// Regression test: a task made the agent copy the same 100 MB every second, by changing the file
+/// during each copy.
 #[test]
 fn backs_off_if_task_removes_data_during_the_copy() {
     let runtime = Runtime::new().unwrap();
@@ -111,7 +112,8 @@ fn backs_off_if_task_removes_data_during_the_copy() {
     });
 }
 
-/// Regression test: the rotations of one framework's many tasks all ran before that of another framework.
+/// Regression test: the rotations of one framework's many tasks all ran before that of another
+/// framework.
 #[test]
 fn frameworks_take_turns() {
     let runtime = Runtime::new().unwrap();

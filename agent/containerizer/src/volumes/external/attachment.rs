@@ -1,7 +1,7 @@
 //! One container's use of one volume.
 //!
-//! The record exists from before the call `Mount` until after the call `Unmount`, so a crash leaks no mount. No call is
-//! abandoned: an `Unmount` could otherwise overtake a slow `Mount`.
+//! The record exists from before the call `Mount` until after the call `Unmount`, so a crash leaks
+//! no mount. No call is abandoned: an `Unmount` could otherwise overtake a slow `Mount`.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -48,7 +48,8 @@ pub(super) struct Attachment {
 }
 
 impl Attachment {
-    /// Adds an attachment to `volumes`. Continue with [`run`](Self::run), or with [`hold`](Self::hold) after a restart.
+    /// Adds an attachment to `volumes`. Continue with [`run`](Self::run), or with
+    /// [`hold`](Self::hold) after a restart.
     pub(super) fn register(volumes: &Arc<ExternalVolumes>, record: Record) -> Self {
         let control = Arc::new(Control {
             role: record.role.clone(),
@@ -106,7 +107,8 @@ impl Attachment {
         }
         self.record.save(&self.volumes.records).await.map_err(AttachError::Record)?;
         let mounted = plugin.mount(name, &self.record.mount_id()).await;
-        // Some plugins only count their users, so a needless `Unmount` would take the volume from another container.
+        // Some plugins only count their users, so a needless `Unmount` would take the volume from
+        // another container.
         self.needs_unmount = mounted.as_ref().err().is_none_or(PluginError::is_uncertain);
         let path = directory.join(host_mount::path_below(mount_directory, &mounted?)?);
         self.record.mount =
@@ -130,7 +132,8 @@ impl Attachment {
                 error = chain(&error).to_string(),
                 "could not unmount an external volume"
             );
-            // Plugins also refuse an id that they do not know, and their errors have no codes. So the kernel decides.
+            // Plugins also refuse an id that they do not know, and their errors have no codes. So
+            // the kernel decides.
             let is_pending = match mount {
                 Some(mount) if !self.has_other_user() => host_mount::remains(mount).await,
                 _ => false,
@@ -146,8 +149,8 @@ impl Attachment {
         }
     }
 
-    /// Waits for the volume's pending unmounts, which a plugin might apply to the new mount. Also removes the mount that
-    /// a crashed plugin has left to the volume's running users.
+    /// Waits for the volume's pending unmounts, which a plugin might apply to the new mount. Also
+    /// removes the mount that a crashed plugin has left to the volume's running users.
     async fn clear_earlier_mounts(&self) {
         let mut points = BTreeSet::new();
         for other in self.others() {

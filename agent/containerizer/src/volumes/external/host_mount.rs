@@ -1,4 +1,5 @@
-//! The mounts of a plugin on the host. Only [`remove_if_dead`] touches a volume's file system, which may hang.
+//! The mounts of a plugin on the host. Only [`remove_if_dead`] touches a volume's file system,
+//! which may hang.
 
 use std::fs::{self, DirBuilder};
 use std::io;
@@ -19,7 +20,8 @@ pub(super) fn create_directory(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(path)
 }
 
-/// Checks that tasks without an image cannot enter a driver's mount directory. Returns its canonical path.
+/// Checks that tasks without an image cannot enter a driver's mount directory. Returns its
+/// canonical path.
 pub(super) async fn check_directory(path: &Path) -> Result<PathBuf, AttachError> {
     if tokio::fs::metadata(path).await.map_err(AttachError::Inspect)?.mode() & 0o011 != 0 {
         return Err(AttachError::Exposed(path.to_owned()));
@@ -36,15 +38,16 @@ pub(super) fn path_below<'a>(directory: &Path, path: &'a Path) -> Result<&'a Pat
     }
 }
 
-/// Returns the mount point below `directory` that provides `path`. Some plugins hand out a subdirectory of their mount.
+/// Returns the mount point below `directory` that provides `path`. Some plugins hand out a
+/// subdirectory of their mount.
 pub(super) async fn find(directory: &Path, path: &Path) -> io::Result<Option<PathBuf>> {
     let table = tokio::fs::read(MOUNT_TABLE).await?;
     let points = mounts(&table).map(|mount| mount.mount_point);
     Ok(points.filter(|point| path.starts_with(point) && !directory.starts_with(point)).max())
 }
 
-/// Removes a FUSE mount whose server has died. It can write nothing more, and would keep a restarted plugin from
-/// mounting the volume.
+/// Removes a FUSE mount whose server has died. It can write nothing more, and would keep a
+/// restarted plugin from mounting the volume.
 pub(super) async fn remove_if_dead(path: PathBuf) {
     let probe = move || {
         if statfs(&path).err() == Some(Errno::ENOTCONN)

@@ -1,4 +1,5 @@
-//! The client of Docker's volume plugin protocol: JSON over HTTP on a Unix socket. It has no call that deletes a volume.
+//! The client of Docker's volume plugin protocol: JSON over HTTP on a Unix socket. It has no call
+//! that deletes a volume.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -55,7 +56,8 @@ struct Response {
     volume: Option<Value>,
 }
 
-/// The address of a plugin. Each call makes a new connection, so the plugin may start late or restart.
+/// The address of a plugin. Each call makes a new connection, so the plugin may start late or
+/// restart.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Plugin {
     pub(super) driver: String,

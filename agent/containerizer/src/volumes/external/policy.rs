@@ -1,6 +1,7 @@
 //! The file of `--volume-drivers`: the drivers, options and volumes that each role may use.
 //!
-//! The name that a plugin sees contains the role, so all agents agree on a volume's owner without any shared state.
+//! The name that a plugin sees contains the role, so all agents agree on a volume's owner without
+//! any shared state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -79,7 +80,8 @@ pub enum VolumeDriversError {
     MountDirectory(PathBuf),
 }
 
-/// The reason why a role may not use a volume. It quotes no option's value, which may be a password.
+/// The reason why a role may not use a volume. It quotes no option's value, which may be a
+/// password.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Denial {
     #[error("the agent's --volume-drivers does not grant this driver to the role '{0}'")]
@@ -197,7 +199,8 @@ impl VolumeDrivers {
 }
 
 impl Driver {
-    /// Returns the plugin's name of a role's volume. No two pairs of role and name have the same result.
+    /// Returns the plugin's name of a role's volume. No two pairs of role and name have the same
+    /// result.
     fn volume_name(&self, role: &str, name: &str) -> Result<String, Denial> {
         if self.existing_volumes.get(name).is_some_and(|owner| owner == role) {
             return Ok(name.to_owned());
@@ -228,7 +231,8 @@ impl Grant {
             None => Err(Denial::Option(key.to_owned())),
             Some(Choice::OneOf(values)) if values.contains(value) => Ok(()),
             Some(Choice::OneOf(_)) => Err(Denial::Value(key.to_owned())),
-            // Plugins join values into paths and lists of mount options, so a value must contain no separator.
+            // Plugins join values into paths and lists of mount options, so a value must contain no
+            // separator.
             Some(Choice::Keyword(Keyword::Any)) => {
                 validate_volume_name(key, value).map_err(|_| Denial::Characters(key.to_owned()))
             }

@@ -11,7 +11,8 @@ use crate::blocking;
 
 const DRAFT_EXTENSION: &str = "draft";
 
-/// The data for an unmount. It does not depend on `--volume-drivers`, which may have changed by then.
+/// The data for an unmount. It does not depend on `--volume-drivers`, which may have changed by
+/// then.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Record {
     pub(super) container: String,

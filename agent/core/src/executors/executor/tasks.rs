@@ -24,7 +24,8 @@ impl Executor {
         self.tasks.keys().map(|id| (key.0.clone(), id.clone()))
     }
 
-    /// Returns the queued tasks that `matches` accepts, together with the other tasks of their task groups.
+    /// Returns the queued tasks that `matches` accepts, together with the other tasks of their task
+    /// groups.
     pub(crate) fn queued_with_groups(
         &self,
         key: &ExecutorKey,
@@ -39,13 +40,14 @@ impl Executor {
         &self.resources
     }
 
-    /// Queues tasks for delivery after the container's next resize. The caller must also add each task with
-    /// [`Self::adopt`].
+    /// Queues tasks for delivery after the container's next resize. The caller must also add each
+    /// task with [`Self::adopt`].
     pub(crate) fn enqueue(&mut self, batch: Batch) {
         self.queue.push(batch);
     }
 
-    /// Adds a new or recovered task. During recovery, call [`Self::rebuild_queue`] after all tasks have been added.
+    /// Adds a new or recovered task. During recovery, call [`Self::rebuild_queue`] after all tasks
+    /// have been added.
     pub(crate) fn adopt(&mut self, id: TaskId, resources: &[v1::Resource]) {
         // Parsing cannot fail, because the resources were validated when the task was launched.
         let resources = Resources::from_proto(resources).unwrap_or_default();
@@ -76,8 +78,8 @@ impl Executor {
         true
     }
 
-    /// Removes and returns the next batch of tasks, if the executor is ready and its container has been resized for
-    /// them.
+    /// Removes and returns the next batch of tasks, if the executor is ready and its container has
+    /// been resized for them.
     pub(crate) fn next_delivery(&mut self) -> Option<Batch> {
         if !self.is_ready() {
             return None;
@@ -100,8 +102,8 @@ impl Executor {
         self.queue.request_resize();
     }
 
-    /// Starts the requested resize and returns its sequence number. Returns `None` if a resize is in progress or none
-    /// was requested.
+    /// Starts the requested resize and returns its sequence number. Returns `None` if a resize is
+    /// in progress or none was requested.
     pub(crate) fn begin_resize(&mut self) -> Option<u64> {
         self.queue.begin_resize()
     }

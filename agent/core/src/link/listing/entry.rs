@@ -14,11 +14,11 @@ const MINIMAL_RESOURCES_BYTES_MAX: usize = 256;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Detail {
-    /// Lists only ids, state and small scalar resources, about 1 KiB per entry at most. A `FrameworkInfo` is not listed
-    /// at all at this level.
+    /// Lists only ids, state and small scalar resources, about 1 KiB per entry at most. A
+    /// `FrameworkInfo` is not listed at all at this level.
     Minimal,
-    /// Ids, state, users and all resources. The master needs the resources of executors, and of the tasks that are new
-    /// to it.
+    /// Ids, state, users and all resources. The master needs the resources of executors, and of the
+    /// tasks that are new to it.
     Brief,
     /// Everything except the data of tasks and executors.
     Full,
@@ -56,8 +56,8 @@ impl Entry<'_> {
                 0
             }
             Entry::Framework(info) => {
-                // List a FrameworkInfo completely or not at all. A master that has lost its registry would store a
-                // shortened copy as the real description.
+                // List a FrameworkInfo completely or not at all. A master that has lost its
+                // registry would store a shortened copy as the real description.
                 register.frameworks.extend((detail != Detail::Minimal).then(|| info.clone()));
                 0
             }
@@ -123,8 +123,9 @@ fn listed_executor(info: &v1::ExecutorInfo, detail: Detail) -> v1::ExecutorInfo 
     }
 }
 
-/// Returns an operation's entry in a registration. Below `Detail::Full` the entry has only the ids and the state. That
-/// is enough, because the master already has the request and gets the full status with the next update.
+/// Returns an operation's entry in a registration. Below `Detail::Full` the entry has only the ids
+/// and the state. That is enough, because the master already has the request and gets the full
+/// status with the next update.
 fn listed_operation(operation: &AgentOperation, detail: Detail) -> AgentOperation {
     if detail == Detail::Full {
         return operation.clone();
@@ -142,8 +143,9 @@ fn listed_operation(operation: &AgentOperation, detail: Detail) -> AgentOperatio
     }
 }
 
-/// Shortens `resources` for an entry of the agent's registration message, at `Detail::Brief` or `Detail::Minimal`.
-/// Adds up resources of the same kind. Drops empty resources, because their names could be arbitrarily long.
+/// Shortens `resources` for an entry of the agent's registration message, at `Detail::Brief` or
+/// `Detail::Minimal`. Adds up resources of the same kind. Drops empty resources, because their
+/// names could be arbitrarily long.
 fn listed_resources(resources: &[v1::Resource], detail: Detail) -> Vec<v1::Resource> {
     let mut resources = merged_resources(resources);
     if detail == Detail::Minimal {

@@ -10,9 +10,10 @@ use crate::identity::{IdentityState, Startup};
 use crate::output::Output;
 
 impl Operations {
-    /// Writes the recovered total resources to the checkpoint with a sync, and publishes them for the agent's HTTP API.
-    /// The sync is needed because the previous agent process may have died between writing and syncing its records. A
-    /// power loss could then undo records that this process has already acted on.
+    /// Writes the recovered total resources to the checkpoint with a sync, and publishes them for
+    /// the agent's HTTP API. The sync is needed because the previous agent process may have died
+    /// between writing and syncing its records. A power loss could then undo records that this
+    /// process has already acted on.
     pub(crate) fn recover_total(&self, has_records: bool, output: &mut Output) {
         if has_records || !self.total_if_changed().is_empty() {
             output.persist_synced(vec![self.resources_record()]);
@@ -20,8 +21,8 @@ impl Operations {
         output.view(ViewChange::Total(Box::new(self.total.clone())));
     }
 
-    /// Restores an operation from its checkpoint record. Call [`Self::recover_total`] first. Returns the number of
-    /// errors found in the record.
+    /// Restores an operation from its checkpoint record. Call [`Self::recover_total`] first.
+    /// Returns the number of errors found in the record.
     pub(crate) fn recover(
         &mut self,
         now: Now,
@@ -52,8 +53,8 @@ impl Operations {
         errors
     }
 
-    /// Repeats the removal of the directories of destroyed volumes, because the agent may have stopped before it moved
-    /// them away. Skips volumes that have been created again since.
+    /// Repeats the removal of the directories of destroyed volumes, because the agent may have
+    /// stopped before it moved them away. Skips volumes that have been created again since.
     fn repeat_removal(&self, destroyed: &Resources, output: &mut Output) {
         let is_recreated =
             |volume: &Resource| self.total.iter().any(|current| same_directory(current, volume));

@@ -1,4 +1,5 @@
-//! Transitions that only command tasks have. For other tasks, the executor runs the checks and enforces the time limit.
+//! Transitions that only command tasks have. For other tasks, the executor runs the checks and
+//! enforces the time limit.
 
 use std::time::Duration;
 
@@ -12,7 +13,8 @@ use crate::effect::{Effect, TaskStage};
 use crate::tasks::Task;
 use crate::time::{duration, elapsed_since};
 
-/// The end of the grace period that a pre-stop command cannot use, so that the task always gets its stop signal.
+/// The end of the grace period that a pre-stop command cannot use, so that the task always gets its
+/// stop signal.
 const SIGNAL_TIME: Duration = Duration::from_secs(2);
 
 impl Task {
@@ -24,13 +26,15 @@ impl Task {
 
     /// Returns the start time of the command.
     pub(crate) fn start_time_unix_ns(&self) -> Option<i64> {
-        // Task records of earlier releases lack the start time. Use the timestamp of the TASK_RUNNING status instead,
-        // because those releases sent that status only once, when the command started.
+        // Task records of earlier releases lack the start time. Use the timestamp of the
+        // TASK_RUNNING status instead, because those releases sent that status only once, when the
+        // command started.
         let running = self.latest().filter(|latest| latest.state() == TaskState::TaskRunning);
         self.started_unix_ns.or_else(|| Some((running?.timestamp? * 1e9) as i64))
     }
 
-    /// Schedules the checks and the `max_completion_time`, both counted from the start of the command.
+    /// Schedules the checks and the `max_completion_time`, both counted from the start of the
+    /// command.
     pub(crate) fn supervise(&mut self, now: Now, started_unix_ns: Option<i64>) {
         if self.is_being_killed() {
             return;
@@ -58,7 +62,8 @@ impl Task {
         Some(Effect::Check { container, check: Box::new(check) })
     }
 
-    /// Returns the effect that runs the task's pre-stop command, if it has one and `grace` leaves time for it.
+    /// Returns the effect that runs the task's pre-stop command, if it has one and `grace` leaves
+    /// time for it.
     pub(crate) fn pre_stop(&self, framework: &FrameworkId, grace: Duration) -> Option<Effect> {
         let kind = CheckKind::PreStop;
         let probe = kind.probe(self.info()).filter(|_| !grace.is_zero())?;
@@ -77,8 +82,8 @@ impl Task {
         self.checks.as_mut()?.finish(now, self.spec.info(), kind, outcome)
     }
 
-    /// Returns a status with the current check results. Returns `None` and postpones the report if `pending`, the
-    /// number of the task's unacknowledged updates, is too high.
+    /// Returns a status with the current check results. Returns `None` and postpones the report if
+    /// `pending`, the number of the task's unacknowledged updates, is too high.
     pub(crate) fn check_status_update(
         &mut self,
         now: Now,
@@ -88,8 +93,8 @@ impl Task {
         self.checks.as_mut()?.update(now, kind, self.statuses.last()?, pending)
     }
 
-    /// Takes the check whose status update was postponed because the task had too many unacknowledged updates. Returns
-    /// `None` if the update is no longer needed.
+    /// Takes the check whose status update was postponed because the task had too many
+    /// unacknowledged updates. Returns `None` if the update is no longer needed.
     pub(crate) fn take_postponed_check(&mut self) -> Option<CheckKind> {
         let kind = self.checks.as_mut()?.take_postponed(self.statuses.last()?)?;
         (!self.is_being_killed()).then_some(kind)

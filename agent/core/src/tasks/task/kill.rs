@@ -22,14 +22,15 @@ pub(crate) enum KillCause {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Kill {
-    /// Time of the first kill request. If the request was made before the agent restarted, `mono_ns` is
-    /// computed from the checkpointed wall-clock time.
+    /// Time of the first kill request. If the request was made before the agent restarted,
+    /// `mono_ns` is computed from the checkpointed wall-clock time.
     pub(super) requested_at: Now,
     pub(super) grace: Duration,
-    /// Grace period to put into the KILL event for the executor. It overrides the task's kill policy.
+    /// Grace period to put into the KILL event for the executor. It overrides the task's kill
+    /// policy.
     pub(super) executor_grace: Option<Duration>,
-    /// Monotonic time at which the grace period ends and the agent destroys the container. Set only during the grace
-    /// period of a command task.
+    /// Monotonic time at which the grace period ends and the agent destroys the container. Set only
+    /// during the grace period of a command task.
     pub(super) due_ns: Option<u64>,
     pub(super) cause: KillCause,
 }
@@ -51,7 +52,8 @@ impl Task {
         self.kill_explanation = Some(message);
     }
 
-    /// Begins to kill a command task, and stops its checks. Only a running command gets its grace period.
+    /// Begins to kill a command task, and stops its checks. Only a running command gets its grace
+    /// period.
     pub(crate) fn begin_kill(&mut self, now: Now, grace: Duration, cause: KillCause) {
         let due_ns = self.is_running().then(|| now.plus(grace));
         self.kill = Some(Kill { requested_at: now, grace, executor_grace: None, due_ns, cause });
@@ -61,8 +63,8 @@ impl Task {
         }
     }
 
-    /// Shortens the grace period of a kill in progress to `grace`, counted from the first kill request. Returns whether
-    /// the deadline became earlier.
+    /// Shortens the grace period of a kill in progress to `grace`, counted from the first kill
+    /// request. Returns whether the deadline became earlier.
     pub(crate) fn shorten_grace_period(&mut self, grace: Duration) -> bool {
         let Some(kill) = &mut self.kill else { return false };
         let new_due_ns = kill.requested_at.plus(grace);
@@ -80,7 +82,8 @@ impl Task {
         }
     }
 
-    /// Records a kill that is delegated to the task's executor. The executor also enforces the grace period.
+    /// Records a kill that is delegated to the task's executor. The executor also enforces the
+    /// grace period.
     pub(crate) fn delegate_kill(&mut self, now: Now, grace: Option<Duration>, cause: KillCause) {
         let kill = self.kill.get_or_insert(Kill {
             requested_at: now,
@@ -101,8 +104,8 @@ impl Task {
         Some(event::Kill { task_id: self.info().task_id.clone(), kill_policy })
     }
 
-    /// Changes the cause of a kill in progress from `Requested` to `Draining`. Mesos also attributes such a kill to the
-    /// drain. Returns whether the cause changed.
+    /// Changes the cause of a kill in progress from `Requested` to `Draining`. Mesos also
+    /// attributes such a kill to the drain. Returns whether the cause changed.
     pub(crate) fn attribute_kill_to_drain(&mut self) -> bool {
         let Some(kill) = self.kill.as_mut().filter(|kill| kill.cause == KillCause::Requested)
         else {

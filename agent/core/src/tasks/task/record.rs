@@ -20,8 +20,9 @@ use crate::time::{elapsed_since, nanos};
 const GRACE_UNSET: i64 = -1;
 
 impl Task {
-    /// Returns the task's checkpoint record, without its framework and its updates. A large `TaskInfo` is stored in a
-    /// separate record. If that record does not exist yet, it is added to `changes`.
+    /// Returns the task's checkpoint record, without its framework and its updates. A large
+    /// `TaskInfo` is stored in a separate record. If that record does not exist yet, it is added to
+    /// `changes`.
     pub(crate) fn record(
         &self,
         key: &TaskKey,
@@ -123,8 +124,8 @@ fn recovered_stage(record: &TaskRecord, is_command: bool, container_started: boo
     if running { TaskStage::Running } else { TaskStage::Launching }
 }
 
-/// Restores a kill that was in progress when the agent stopped. The time that the agent was down counts towards the
-/// grace period.
+/// Restores a kill that was in progress when the agent stopped. The time that the agent was down
+/// counts towards the grace period.
 fn recovered_kill(
     now: Now,
     record: &TaskRecord,

@@ -1,4 +1,5 @@
-//! Tests of the limits on status updates that executors send and their framework never acknowledges.
+//! Tests of the limits on status updates that executors send and their framework never
+//! acknowledges.
 
 use mezzo_types::is_terminal;
 
@@ -41,15 +42,16 @@ fn acknowledge_all(world: &mut World) -> Vec<u8> {
     arrived
 }
 
-/// Simulates an attack: an executor sends a series of large updates that its framework never acknowledges.
+/// Simulates an attack: an executor sends a series of large updates that its framework never
+/// acknowledges.
 #[test]
 fn unacknowledged_updates_are_bounded_and_each_is_written_once() {
     let (mut world, container) = World::with_executor();
     let mut accepted = Vec::new();
     for uuid in 1..=20 {
         world.executor_call(None, update_call(large_status(TaskState::TaskRunning, uuid)));
-        // Each large status is written to the checkpoint once as an update, and at most once more as the task's latest
-        // status.
+        // Each large status is written to the checkpoint once as an update, and at most once more
+        // as the task's latest status.
         assert!(
             written_bytes(&world) < 3 * LARGE,
             "update {uuid} costs {} bytes",
@@ -81,7 +83,8 @@ fn unacknowledged_updates_are_bounded_and_each_is_written_once() {
     assert!(world.records.tasks.is_empty() && world.records.updates.is_empty());
 }
 
-/// Simulates an attack: a principal registers many frameworks that never acknowledge status updates.
+/// Simulates an attack: a principal registers many frameworks that never acknowledge status
+/// updates.
 #[test]
 fn full_backlogs_do_not_starve_other_frameworks() {
     const FRAMEWORKS: usize = 12;
@@ -120,8 +123,9 @@ fn full_backlogs_do_not_starve_other_frameworks() {
     assert!(!refused, "a terminal update is always accepted");
 }
 
-/// Simulates an attack: one principal fills the agent's memory for unacknowledged updates with several frameworks. That
-/// memory is shared equally, so each extra framework shrinks the share of the other principals' frameworks.
+/// Simulates an attack: one principal fills the agent's memory for unacknowledged updates with
+/// several frameworks. That memory is shared equally, so each extra framework shrinks the share of
+/// the other principals' frameworks.
 #[test]
 fn full_backlogs_of_one_principal_leave_a_share_for_other_principals() {
     let mut world = World::registered();
@@ -145,8 +149,8 @@ fn full_backlogs_of_one_principal_leave_a_share_for_other_principals() {
     assert_eq!(fill("other", 6), 10);
 }
 
-/// Simulates an attack: a framework launches tasks that the agent rejects, and never acknowledges the resulting status
-/// updates, so that they pile up on the agent.
+/// Simulates an attack: a framework launches tasks that the agent rejects, and never acknowledges
+/// the resulting status updates, so that they pile up on the agent.
 #[test]
 fn rejection_is_sent_once_when_backlog_is_full() {
     const REFUSALS: usize = 100;
@@ -162,7 +166,8 @@ fn rejection_is_sent_once_when_backlog_is_full() {
     world.executor_call(None, update_call(almost_all));
     for id in 0..REFUSALS {
         world.effects.clear();
-        // The launch fails, because it names an executor that is not running and does not ask to start it.
+        // The launch fails, because it names an executor that is not running and does not ask to
+        // start it.
         let info =
             v1::TaskInfo { executor: Some(executor("other")), ..executor_task(&id.to_string()) };
         world.run_with(&info, false, framework_info(&[]));

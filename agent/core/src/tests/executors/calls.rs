@@ -41,8 +41,8 @@ fn refuses_calls_like_mesos() {
     assert_eq!(answer_to(&mut world, unknown), "answer 9 501: call type 77 is unknown");
 }
 
-/// An executor's token is rejected if it was issued for an earlier container of that executor. Leftover processes of
-/// that container may still have the token.
+/// An executor's token is rejected if it was issued for an earlier container of that executor.
+/// Leftover processes of that container may still have the token.
 #[test]
 fn token_is_valid_only_for_its_container() {
     let (mut world, container) = World::with_executor();
@@ -89,8 +89,8 @@ fn validation_names_missing_field() {
     }
 }
 
-/// An executor must not report TASK_UNREACHABLE or TASK_UNKNOWN. The operator API does not count the resources of tasks
-/// in these states, so an executor could hide a running task.
+/// An executor must not report TASK_UNREACHABLE or TASK_UNKNOWN. The operator API does not count
+/// the resources of tasks in these states, so an executor could hide a running task.
 #[test]
 fn refuses_states_that_hide_a_running_task() {
     for state in [TaskState::TaskUnreachable, TaskState::TaskUnknown] {
@@ -201,8 +201,8 @@ fn subscribed_event_has_expected_fields() {
     assert!(subscribed.container_id.is_some());
 }
 
-/// Simulates an attack: an executor sends a SUBSCRIBE call with very many small updates. Each update makes the agent
-/// queue a much larger ACKNOWLEDGED event.
+/// Simulates an attack: an executor sends a SUBSCRIBE call with very many small updates. Each
+/// update makes the agent queue a much larger ACKNOWLEDGED event.
 #[test]
 fn limits_updates_acknowledged_per_subscribe() {
     let (mut world, _) = World::with_executor();

@@ -1,4 +1,5 @@
-//! Tests that a large `TaskInfo`, `ExecutorInfo` or `FrameworkInfo` is checkpointed once, not at every state change.
+//! Tests that a large `TaskInfo`, `ExecutorInfo` or `FrameworkInfo` is checkpointed once, not at
+//! every state change.
 
 use super::backlog::written_bytes;
 use super::*;
@@ -27,8 +28,8 @@ fn start(info: &v1::TaskInfo, framework_info: v1::FrameworkInfo) -> (World, Cont
     (world, container)
 }
 
-/// Returns the kinds of object ("framework", "task", "executor") that the core published for the agent's HTTP API with
-/// the test's large labels intact.
+/// Returns the kinds of object ("framework", "task", "executor") that the core published for the
+/// agent's HTTP API with the test's large labels intact.
 fn views_with_labels(world: &World) -> Vec<&'static str> {
     let views = world.effects.iter().filter_map(|effect| match effect {
         Effect::View(ViewChange::Framework(_, info)) => Some(("framework", &info.labels)),
@@ -41,8 +42,8 @@ fn views_with_labels(world: &World) -> Vec<&'static str> {
     kinds
 }
 
-/// Simulates an attack: a framework makes one field of its `TaskInfo` or `FrameworkInfo` huge. Rewriting that field to
-/// the checkpoint at every state change would delay other tasks.
+/// Simulates an attack: a framework makes one field of its `TaskInfo` or `FrameworkInfo` huge.
+/// Rewriting that field to the checkpoint at every state change would delay other tasks.
 #[test]
 fn command_task_writes_large_description_once() {
     let command = v1::CommandInfo { value: Some("x".repeat(LARGE)), ..Default::default() };
@@ -106,8 +107,8 @@ fn recovers_inline_description_of_previous_release() {
     }
 }
 
-/// A large `TaskInfo` is checkpointed in a separate record, and the task's own record holds only a summary of it. If
-/// the separate record is lost, the task keeps running with the summary.
+/// A large `TaskInfo` is checkpointed in a separate record, and the task's own record holds only a
+/// summary of it. If the separate record is lost, the task keeps running with the summary.
 #[test]
 fn task_runs_on_with_summary_if_description_is_lost() {
     let (mut world, container) = start(&large_task(), large_framework());
@@ -124,8 +125,8 @@ fn task_runs_on_with_summary_if_description_is_lost() {
 
 #[test]
 fn recovery_deletes_stale_descriptions() {
-    // Simulate that another task has reused the task id: the separate `TaskInfo` record of the first
-    // task remains, but the task record no longer refers to it.
+    // Simulate that another task has reused the task id: the separate `TaskInfo` record of the
+    // first task remains, but the task record no longer refers to it.
     let (mut world, container) = start(&large_task(), framework(&[]));
     world.records.tasks.values_mut().for_each(|record| record.summarized = false);
     world.restart(config(), &[(&container, RUNNING)]);

@@ -181,12 +181,13 @@ fn framework_removal_and_departure_shut_executors_down() {
 #[test]
 fn drops_task_when_master_disagrees_about_executor() {
     let mut world = World::registered();
-    // The master sends a task for an executor that it believes to be running, but the agent has no such executor.
+    // The master sends a task for an executor that it believes to be running, but the agent has no
+    // such executor.
     world.run_in_existing_executor("t");
     assert_eq!(world.latest("t").reason(), Reason::ExecutorTerminated);
     assert_eq!(world.executor_exit_statuses(), [] as [i32; 0]);
-    // The master asks for a new executor (task `v`) while an executor with that id is running. The agent shuts the
-    // running executor down.
+    // The master asks for a new executor (task `v`) while an executor with that id is running. The
+    // agent shuts the running executor down.
     let container = world.run_in_new_executor("u");
     world.started(&container);
     world.subscribe(STREAM);
@@ -213,8 +214,8 @@ fn rejects_default_executor_with_advice() {
     );
 }
 
-/// Once its framework is removed, an executor gets only the default grace period, even if it has a longer one or is
-/// already shutting down.
+/// Once its framework is removed, an executor gets only the default grace period, even if it has a
+/// longer one or is already shutting down.
 #[test]
 fn framework_removal_caps_executor_grace_period() {
     for shut_down_before in [false, true] {

@@ -77,7 +77,8 @@ fn agent_completes_executor_status() {
     assert!(latest.timestamp.is_some() && container_status.network_infos.len() == 1);
 }
 
-/// Sends an update with the given container id and a forged pid, and returns the container status that the agent keeps.
+/// Sends an update with the given container id and a forged pid, and returns the container status
+/// that the agent keeps.
 fn report_container(world: &mut World, id: v1::ContainerId, uuid: u8) -> v1::ContainerStatus {
     let container_status = Some(v1::ContainerStatus {
         container_id: Some(id),

@@ -1,4 +1,5 @@
-//! Tests of the agent's memory limits, against frameworks that launch very large or very many tasks.
+//! Tests of the agent's memory limits, against frameworks that launch very large or very many
+//! tasks.
 
 use mezzo_proto::internal::v1::{AgentTask, Register, UpdateFramework};
 
@@ -7,8 +8,8 @@ use super::backlog::written_bytes;
 use super::*;
 use crate::LinkId;
 
-/// Number of launches with `LARGE` bytes of data each. One such launch fits into a message from the master, but
-/// together they exceed the agent's memory limit for one framework.
+/// Number of launches with `LARGE` bytes of data each. One such launch fits into a message from the
+/// master, but together they exceed the agent's memory limit for one framework.
 const LAUNCHES: usize = 160;
 const LARGE: usize = 2_800_000;
 
@@ -36,8 +37,8 @@ fn registration(world: &World) -> Register {
     register.expect("the agent registers")
 }
 
-/// Simulates an attack: a framework fills the agent's memory with large tasks, which stay queued because their executor
-/// never subscribes.
+/// Simulates an attack: a framework fills the agent's memory with large tasks, which stay queued
+/// because their executor never subscribes.
 #[test]
 fn memory_of_queued_tasks_is_bounded() {
     let mut world = World::registered();
@@ -62,8 +63,8 @@ fn memory_of_queued_tasks_is_bounded() {
     world.run_with(&task_with_data("other"), true, framework_with_id("g"));
     assert!(world.transcript().contains("launch e as nobody"));
 
-    // Once the executor subscribes, it receives each queued task with its full `data`. The agent then drops its own
-    // copy of that data.
+    // Once the executor subscribes, it receives each queued task with its full `data`. The agent
+    // then drops its own copy of that data.
     world.started(&container);
     world.subscribe(STREAM);
     world.confirm_resize(&container, LAUNCHES as u64);
@@ -80,7 +81,8 @@ fn memory_of_queued_tasks_is_bounded() {
     assert!(world.records.tasks[&("f".to_owned(), "next".to_owned())].latest.is_none());
 }
 
-/// Simulates an attack: a framework inflates `/state` with control characters, which take six bytes each in JSON.
+/// Simulates an attack: a framework inflates `/state` with control characters, which take six bytes
+/// each in JSON.
 #[test]
 fn labels_count_with_their_json_size() {
     let launch_tasks = |character: &str| {
@@ -115,8 +117,8 @@ fn data_of_queued_task_survives_restart() {
     )));
 }
 
-/// Simulates an attack: a framework with large queued tasks keeps updating its `FrameworkInfo`, to make the agent
-/// rewrite the tasks' checkpoint records each time.
+/// Simulates an attack: a framework with large queued tasks keeps updating its `FrameworkInfo`, to
+/// make the agent rewrite the tasks' checkpoint records each time.
 #[test]
 fn changed_framework_does_not_cause_large_writes() {
     let mut world = World::registered();
@@ -129,7 +131,8 @@ fn changed_framework_does_not_cause_large_writes() {
     assert!(written_bytes(&world) < 4096, "{} bytes", written_bytes(&world));
 }
 
-/// Simulates an attack: tasks whose `TaskInfo`s together would make the `Register` message too large for the master.
+/// Simulates an attack: tasks whose `TaskInfo`s together would make the `Register` message too
+/// large for the master.
 #[test]
 fn agent_with_large_tasks_can_register() {
     let mut world = World::registered();
@@ -156,8 +159,9 @@ fn agent_with_large_tasks_can_register() {
     }));
 }
 
-/// Simulates an attack: an executor sends large status updates to fill the agent's memory with each task's latest
-/// status. The framework acknowledges them, so the limit on unacknowledged updates never applies.
+/// Simulates an attack: an executor sends large status updates to fill the agent's memory with each
+/// task's latest status. The framework acknowledges them, so the limit on unacknowledged updates
+/// never applies.
 #[test]
 fn acknowledged_status_is_shortened() {
     let (mut world, _) = World::with_executor();
@@ -174,8 +178,9 @@ fn acknowledged_status_is_shortened() {
     assert_eq!(world.latest("t").state(), TaskState::TaskRunning);
 }
 
-/// Simulates an attack: a framework launches thousands of small tasks in one executor. Each launch must stay cheap, so
-/// it must not add up and checkpoint the resources of all the earlier tasks again.
+/// Simulates an attack: a framework launches thousands of small tasks in one executor. Each launch
+/// must stay cheap, so it must not add up and checkpoint the resources of all the earlier tasks
+/// again.
 #[test]
 fn cost_of_launch_does_not_grow_with_executors_tasks() {
     let mut world = World::registered();

@@ -57,8 +57,8 @@ fn framework_with_id(id: &str) -> v1::FrameworkInfo {
     v1::FrameworkInfo { id: Some(v1::FrameworkId { value: id.into() }), ..framework(&[]) }
 }
 
-/// Launches an ordinary task that an attack must not affect, and returns its `TaskInfo`. Its framework id sorts last,
-/// so the task comes last in the agent's `Register` message.
+/// Launches an ordinary task that an attack must not affect, and returns its `TaskInfo`. Its
+/// framework id sorts last, so the task comes last in the agent's `Register` message.
 fn launch_victim(world: &mut World) -> v1::TaskInfo {
     let victim = v1::TaskInfo { resources: vec![scalar("cpus", 1.0)], ..task("victim") };
     world.run_unchecked(&victim, framework_with_id("z"), false);
@@ -81,9 +81,9 @@ fn parent_count(status: &v1::TaskStatus) -> usize {
     std::iter::successors(id, |id| id.parent.as_deref()).count() - 1
 }
 
-/// Simulates an attack: an executor sends a status whose container id has as many nested parents as the protobuf depth
-/// limit allows. `Register` wraps the status in one more message, so the master could not decode it unless the agent
-/// replaces the id.
+/// Simulates an attack: an executor sends a status whose container id has as many nested parents as
+/// the protobuf depth limit allows. `Register` wraps the status in one more message, so the master
+/// could not decode it unless the agent replaces the id.
 #[test]
 fn replaces_deeply_nested_container_id() {
     let (mut world, container) = World::with_executor();
@@ -96,8 +96,8 @@ fn replaces_deeply_nested_container_id() {
     assert_eq!(register.tasks[0].latest.as_ref().map(parent_count), Some(0));
 }
 
-/// Launches 300 tasks, split between two frameworks, and adds the resource `padding` to each task. If `padding` takes
-/// 250 KB, the tasks take 75 MB, which exceeds the master's message limit.
+/// Launches 300 tasks, split between two frameworks, and adds the resource `padding` to each task.
+/// If `padding` takes 250 KB, the tasks take 75 MB, which exceeds the master's message limit.
 fn launch_padded(world: &mut World, padding: &v1::Resource) {
     for id in 0..300 {
         let resources = vec![scalar("cpus", 0.5), padding.clone()];
@@ -116,22 +116,23 @@ fn assert_registers_despite_long_resource_name(amount: f64) {
     assert_fully_listed(&register, &victim);
 }
 
-/// Simulates an attack: every task has a resource of amount zero with a very long name, so that the `Register` message
-/// would exceed the master's size limit.
+/// Simulates an attack: every task has a resource of amount zero with a very long name, so that the
+/// `Register` message would exceed the master's size limit.
 #[test]
 fn registers_despite_empty_resources_with_long_names() {
     assert_registers_despite_long_resource_name(0.0);
 }
 
-/// Simulates an attack: every task carries a resource with a very large description, so that the `Register` message
-/// would exceed the master's size limit. Here the name is long; long reservation labels would have the same effect.
+/// Simulates an attack: every task carries a resource with a very large description, so that the
+/// `Register` message would exceed the master's size limit. Here the name is long; long reservation
+/// labels would have the same effect.
 #[test]
 fn registers_despite_large_resources() {
     assert_registers_despite_long_resource_name(1.0);
 }
 
-/// Simulates an attack: task statuses that are small on the wire, but would exceed the master's memory limit for a
-/// decoded `Register` message.
+/// Simulates an attack: task statuses that are small on the wire, but would exceed the master's
+/// memory limit for a decoded `Register` message.
 #[test]
 fn registers_despite_statuses_that_grow_when_decoded() {
     let mut world = World::registered();
@@ -153,9 +154,9 @@ fn registers_despite_statuses_that_grow_when_decoded() {
     assert_eq!(world.accepted_registration().tasks.len(), 4600);
 }
 
-/// Simulates an attack: many frameworks, each with a large `FrameworkInfo` or many roles. The master accepts a
-/// `Register` message with at most 1000 frameworks that are new to it, with 20,000 roles in total. A framework that the
-/// master has removed counts as new.
+/// Simulates an attack: many frameworks, each with a large `FrameworkInfo` or many roles. The
+/// master accepts a `Register` message with at most 1000 frameworks that are new to it, with 20,000
+/// roles in total. A framework that the master has removed counts as new.
 #[test]
 fn registers_despite_many_large_frameworks() {
     for (name_bytes, roles) in [(63_000, 0), (1, 0), (1, 100)] {
@@ -174,8 +175,8 @@ fn registers_despite_many_large_frameworks() {
     }
 }
 
-/// Simulates an attack: an executor's resources repeat the same port ranges until there are more ranges than the master
-/// accepts in a `Register` message.
+/// Simulates an attack: an executor's resources repeat the same port ranges until there are more
+/// ranges than the master accepts in a `Register` message.
 #[test]
 fn registers_despite_repeated_port_ranges() {
     let range =
@@ -197,8 +198,8 @@ fn registers_despite_repeated_port_ranges() {
     assert_eq!(register.executors[0].executor_info.as_ref().unwrap().resources, [ports]);
 }
 
-/// Simulates an attack: a principal launches so many tasks that their ids alone would make the `Register` message too
-/// large, or their updates would overflow the send queue to the master.
+/// Simulates an attack: a principal launches so many tasks that their ids alone would make the
+/// `Register` message too large, or their updates would overflow the send queue to the master.
 #[test]
 fn limits_number_of_tasks_per_principal() {
     let principal_framework = |principal: &str, id: &str| v1::FrameworkInfo {
@@ -221,8 +222,8 @@ fn limits_number_of_tasks_per_principal() {
     assert_eq!(world.accepted_registration().tasks.len(), 8001);
 }
 
-/// Regression test: a principal with many frameworks used to shrink the memory share of another principal's framework
-/// so far that only a few tasks fit.
+/// Regression test: a principal with many frameworks used to shrink the memory share of another
+/// principal's framework so far that only a few tasks fit.
 #[test]
 fn many_frameworks_of_one_principal_leave_memory_for_other_principals() {
     let principal_framework = |principal: &str, id: &str| v1::FrameworkInfo {

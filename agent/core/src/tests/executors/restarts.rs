@@ -124,7 +124,8 @@ fn executor_recovery_follows_observed_container() {
     assert_eq!(world.latest("t").reason(), Reason::AgentRestarted);
     assert!(world.records.executors.is_empty());
 
-    // Case: the agent restarts while the container is launching. The tasks stay queued and are delivered later.
+    // Case: the agent restarts while the container is launching. The tasks stay queued and are
+    // delivered later.
     let mut world = World::registered();
     world.run_group(&["a", "b"], true);
     let container = world.container_of("a");
@@ -188,7 +189,8 @@ fn drops_queued_task_whose_secrets_were_lost() {
         _ => false,
     });
     assert!(delivered, "the executor must receive the secret");
-    // Task `v` is still queued when the agent restarts, so the agent loses its secret and cannot deliver it.
+    // Task `v` is still queued when the agent restarts, so the agent loses its secret and cannot
+    // deliver it.
     world.run_with(&task_with_secret("v"), false, framework(&[]));
     world.restart(config(), &[(&container, running())]);
     world.register(LINK, TERM);

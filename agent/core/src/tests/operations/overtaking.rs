@@ -1,4 +1,5 @@
-//! Messages of the framework `g` overtake the waiting operations of the framework `f`, unless they depend on them.
+//! Messages of the framework `g` overtake the waiting operations of the framework `f`, unless they
+//! depend on them.
 
 use mezzo_proto::internal::v1::{Drain, ExecutorMessage};
 
@@ -65,7 +66,8 @@ fn flood_of_operations_does_not_delay_other_framework() {
     world.send_as_master(master_to_agent::Message::ShutdownFramework(shutdown));
     assert!(world.transcript().contains("framework h ended"));
 
-    // Later messages overtook the operations, but the agent must not mistake the operations for duplicates.
+    // Later messages overtook the operations, but the agent must not mistake the operations for
+    // duplicates.
     world.volumes_made(2, Ok(()));
     for number in (5..200).step_by(4) {
         world.volumes_made(number, Ok(()));

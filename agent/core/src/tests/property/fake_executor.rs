@@ -23,13 +23,15 @@ pub(super) struct FakeExecutor {
     stream: Option<ExecutorStreamId>,
     /// Live tasks, and whether the executor has reported each as running.
     tasks: BTreeMap<String, bool>,
-    /// Tasks that the executor has received, but for which the agent has not acknowledged any status update yet.
+    /// Tasks that the executor has received, but for which the agent has not acknowledged any
+    /// status update yet.
     unacknowledged: BTreeSet<String>,
     updates: Vec<v1::TaskStatus>,
     to_kill: Vec<String>,
 }
 
-/// A model of one executor: each of its processes so far, by container, and whether the master believes it is running.
+/// A model of one executor: each of its processes so far, by container, and whether the master
+/// believes it is running.
 #[derive(Debug, Default)]
 pub(super) struct ExecutorModel {
     pub(super) runs: BTreeMap<ContainerId, FakeExecutor>,
@@ -43,7 +45,8 @@ pub(super) struct ExecutorModel {
 }
 
 impl ExecutorModel {
-    /// Applies an effect that concerns executors. Returns the container of an executor that is asked to shut down.
+    /// Applies an effect that concerns executors. Returns the container of an executor that is
+    /// asked to shut down.
     pub(super) fn apply_effect(&mut self, effect: &Effect) -> Option<ContainerId> {
         match effect {
             Effect::Update { container, resize_seq, .. } => {

@@ -1,5 +1,5 @@
-//! Applies whiteouts, the archive entries that delete files of lower layers. A whiteout never hides a file of its
-//! own layer, wherever it appears in the archive.
+//! Applies whiteouts, the archive entries that delete files of lower layers. A whiteout never hides
+//! a file of its own layer, wherever it appears in the archive.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -13,8 +13,9 @@ use crate::unpack::error::Fault;
 use crate::unpack::whiteouts::{Marker, create_whiteout, is_opaque, remove_whiteouts, set_opaque};
 
 impl LayerWriter<'_> {
-    /// Applies a deletion marker (a `.wh.*` entry of the archive) in the directory `parent`. The marker hides one file
-    /// of the lower layers, or all their files in that directory. Writes nothing if there is nothing to hide.
+    /// Applies a deletion marker (a `.wh.*` entry of the archive) in the directory `parent`. The
+    /// marker hides one file of the lower layers, or all their files in that directory. Writes
+    /// nothing if there is nothing to hide.
     pub(super) fn delete(&mut self, parent: &Path, marker: Marker<'_>) -> Result<(), Fault> {
         let Some(parent) = self.view.resolve(parent)?.filter(|node| node.metadata.is_dir()) else {
             return Ok(());
@@ -34,8 +35,8 @@ impl LayerWriter<'_> {
         Ok(())
     }
 
-    /// If the archive marked the root directory as opaque, creates a whiteout for each name in the root of the
-    /// lower layers. overlayfs ignores the opaque attribute on a layer's root.
+    /// If the archive marked the root directory as opaque, creates a whiteout for each name in the
+    /// root of the lower layers. overlayfs ignores the opaque attribute on a layer's root.
     pub(super) fn finish_opaque_root(&mut self) -> Result<(), Fault> {
         if !self.has_opaque_root {
             return Ok(());
@@ -52,8 +53,8 @@ impl LayerWriter<'_> {
     fn hide(&mut self, parent: &Directory, name: &OsStr) -> Result<(), Fault> {
         match create_whiteout(parent, name) {
             Ok(()) => self.has_whiteouts = true,
-            // This layer has an entry of the same name. A file hides the lower entry by itself, but a directory
-            // would be merged with a lower directory, so make the directory opaque.
+            // This layer has an entry of the same name. A file hides the lower entry by itself, but
+            // a directory would be merged with a lower directory, so make the directory opaque.
             Err(Errno::EXIST) => {
                 let path = parent.path.join(name);
                 if fs::symlink_metadata(self.root.location.join(&path))?.is_dir() {

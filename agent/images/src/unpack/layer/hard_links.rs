@@ -32,8 +32,8 @@ impl LayerWriter<'_> {
         let node = target_parent.child(target_name)?;
         let node = node.filter(|node| !node.metadata.is_dir()).ok_or(NO_TARGET)?;
         let target_parent = target_parent.path;
-        // If the target is in a lower layer, copy it into this layer first. A hard link into the lower layer would
-        // modify that layer's file.
+        // If the target is in a lower layer, copy it into this layer first. A hard link into the
+        // lower layer would modify that layer's file.
         if node.layer != self.root.location {
             let (path, attributes) = (node.path.clone(), Attributes::of(&node)?);
             let size = node.metadata.len();

@@ -5,8 +5,8 @@ use tar::{EntryType, Header};
 /// The modification time of all entries.
 pub const MODIFIED: i64 = 1_600_000_000;
 
-/// The value of `security.capability` for `cap_dac_override,cap_fowner+ep`. It contains a newline byte, which tests
-/// that the PAX parser does not split records at newlines.
+/// The value of `security.capability` for `cap_dac_override,cap_fowner+ep`. It contains a newline
+/// byte, which tests that the PAX parser does not split records at newlines.
 pub const CAPABILITY: [u8; 20] = [1, 0, 0, 2, b'\n', 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
 
 #[derive(Debug, Clone)]

@@ -25,8 +25,8 @@ pub struct DockerRegistry {
 }
 
 impl DockerRegistry {
-    /// Starts a registry. `auth` and `tls` become the sections `auth` and `http.tls` of its configuration file; either
-    /// may be null.
+    /// Starts a registry. `auth` and `tls` become the sections `auth` and `http.tls` of its
+    /// configuration file; either may be null.
     pub async fn start(auth: Value, tls: Value) -> DockerRegistry {
         let directory = TempDir::new().unwrap();
         let (config_path, log) = (directory.path().join("config"), directory.path().join("log"));
@@ -79,8 +79,8 @@ pub fn certificate_authority() -> CertifiedIssuer<'static, KeyPair> {
     CertifiedIssuer::self_signed(parameters, KeyPair::generate().unwrap()).unwrap()
 }
 
-/// Starts a token service that grants everything to `alice`, and lets anonymous clients pull `public`. Returns the
-/// service and the certificate that verifies its tokens.
+/// Starts a token service that grants everything to `alice`, and lets anonymous clients pull
+/// `public`. Returns the service and the certificate that verifies its tokens.
 pub fn token_service() -> (Server, String) {
     let authority = certificate_authority();
     let certificate = authority.pem();

@@ -89,7 +89,8 @@ impl TestImage {
         self.manifest["layers"][position]["digest"].as_str().unwrap().to_owned()
     }
 
-    /// Writes the image to `directory` as an OCI layout with the tag `test`, and returns a reference for pulling it.
+    /// Writes the image to `directory` as an OCI layout with the tag `test`, and returns a
+    /// reference for pulling it.
     pub fn write_layout(&self, directory: &Path) -> String {
         let mut image = self.clone();
         let mut root =

@@ -8,8 +8,9 @@ use tempfile::TempDir;
 
 use super::run;
 
-/// A Python script that simulates a power loss by shutting ext4 down with `EXT4_IOC_SHUTDOWN`. The flag 1 commits the
-/// journal but writes no file data, so unsynced files exist afterwards but are empty.
+/// A Python script that simulates a power loss by shutting ext4 down with `EXT4_IOC_SHUTDOWN`. The
+/// flag 1 commits the journal but writes no file data, so unsynced files exist afterwards but are
+/// empty.
 const SHUT_DOWN: &str = "import fcntl, os, struct, sys
 fcntl.ioctl(os.open(sys.argv[1], os.O_RDONLY), 0x8004587D, struct.pack('I', 1))";
 
@@ -19,8 +20,8 @@ pub struct Mount {
 }
 
 impl Mount {
-    /// Mounts a read-only overlay of the numbered layer directories in `layers_dir`. `layers` lists the bottom layer
-    /// first.
+    /// Mounts a read-only overlay of the numbered layer directories in `layers_dir`. `layers` lists
+    /// the bottom layer first.
     pub fn overlay(layers_dir: &Path, layers: &[u64]) -> Mount {
         let mount = Mount::new();
         // An overlay without an upper directory needs two lower directories.
@@ -49,12 +50,14 @@ impl Mount {
         self.directory.path().join("mount")
     }
 
-    /// Simulates a power loss: discards all unsynced data of this ext4 file system, and mounts it again.
+    /// Simulates a power loss: discards all unsynced data of this ext4 file system, and mounts it
+    /// again.
     pub fn lose_power(&self) {
         run(Command::new("python3").args(["-c", SHUT_DOWN]).arg(self.path()));
         run(Command::new("umount").arg("--lazy").arg(self.path()));
-        // Replace the disk image with a copy. Another mount namespace may still hold the file system that was shut
-        // down, and mounting the same image file again would reuse that file system.
+        // Replace the disk image with a copy. Another mount namespace may still hold the file
+        // system that was shut down, and mounting the same image file again would reuse that file
+        // system.
         let copy = self.disk().with_extension("copy");
         run(Command::new("cp").arg("--sparse=always").arg(self.disk()).arg(&copy));
         fs::rename(copy, self.disk()).unwrap();

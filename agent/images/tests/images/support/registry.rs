@@ -61,8 +61,8 @@ impl Registry {
         self.state.write().filter = Some(Arc::new(filter));
     }
 
-    /// Delays the responses for targets that contain `part`, until the test calls `call_once` on the returned
-    /// value.
+    /// Delays the responses for targets that contain `part`, until the test calls `call_once` on
+    /// the returned value.
     pub fn hold_back(&self, part: &str) -> Arc<Once> {
         let (gate, part) = (Arc::new(Once::new()), part.to_owned());
         let shared = gate.clone();
@@ -108,7 +108,8 @@ pub fn challenge(header: &str) -> Response {
     Response::new(401, "").header("www-authenticate", header)
 }
 
-/// Returns `response` if the request has the user `alice` and the password `secret`, and a login challenge otherwise.
+/// Returns `response` if the request has the user `alice` and the password `secret`, and a login
+/// challenge otherwise.
 pub fn only_for_alice(request: &Request, response: Response) -> Response {
     if has_password(request, "alice", "secret") { response } else { challenge("Basic realm=\"x\"") }
 }

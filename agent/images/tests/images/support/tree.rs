@@ -12,8 +12,8 @@ use super::image::digest;
 /// Descriptions of all files, by relative path.
 pub type Tree = BTreeMap<PathBuf, String>;
 
-/// Describes the type, mode, owner, extended attributes and content of each file below `root`. Includes the
-/// modification time, except for directories.
+/// Describes the type, mode, owner, extended attributes and content of each file below `root`.
+/// Includes the modification time, except for directories.
 pub fn snapshot(root: &Path) -> Tree {
     let mut tree = Tree::new();
     let mut directories = vec![root.to_owned()];

@@ -1,7 +1,8 @@
 //! The part of the nftables table that only the cluster network has, without I/O.
 //!
-//! A container that allows only some roles has a chain, with one rule for the set of each role and a last rule that counts
-//! and drops. Sets and chains change through netlink. Only a change of the settings needs the program `nft`.
+//! A container that allows only some roles has a chain, with one rule for the set of each role and
+//! a last rule that counts and drops. Sets and chains change through netlink. Only a change of the
+//! settings needs the program `nft`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -28,7 +29,8 @@ const ADDRESSES_PER_MESSAGE: usize = 2048;
 pub(in crate::bridge) struct Filters {
     /// The fixed rules. They still have the variables of `rules.nft`.
     pub template: String,
-    /// For a role, only the addresses in `subnet`. The agent knows its own containers earlier than the master does.
+    /// For a role, only the addresses in `subnet`. The agent knows its own containers earlier than
+    /// the master does.
     sets: BTreeMap<Set, BTreeSet<Ipv4Addr>>,
     /// Provides the addresses outside of `subnet`.
     roles: Roles,

@@ -1,7 +1,7 @@
 //! The order in which containers get the addresses of the subnet, without I/O.
 //!
-//! Other machines trust an address until they learn that its container has ended. So the address that has rested longest
-//! comes first, also after a restart.
+//! Other machines trust an address until they learn that its container has ended. So the address
+//! that has rested longest comes first, also after a restart.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 pub(super) struct FreeList {
     /// All numbers that were ever released, in the order of their latest release.
     released: Vec<u32>,
-    /// The unused numbers of the latest [`refill`](Self::refill). The caller cleans them in one pass.
+    /// The unused numbers of the latest [`refill`](Self::refill). The caller cleans them in one
+    /// pass.
     #[serde(skip)]
     ready: VecDeque<u32>,
 }
@@ -27,7 +28,8 @@ impl FreeList {
         self.released.push(number);
     }
 
-    /// Queues the numbers that were never released, in a cycle from `start`, and then the other `unused` numbers.
+    /// Queues the numbers that were never released, in a cycle from `start`, and then the other
+    /// `unused` numbers.
     pub(super) fn refill(&mut self, mut unused: BTreeSet<u32>, start: u32) {
         let mut rested = Vec::new();
         for number in &self.released {

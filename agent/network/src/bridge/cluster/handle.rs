@@ -18,11 +18,12 @@ use crate::{Assignment, ClusterReport, RoleUpdate};
 /// Time that a launch waits for the first assignment after the agent's start.
 const ASSIGNMENT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Time that a launch waits for a subnet after any other assignment. A launch can overtake the news of a subnet.
+/// Time that a launch waits for a subnet after any other assignment. A launch can overtake the news
+/// of a subnet.
 const GRANT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The network [`CLUSTER`](crate::CLUSTER) of one agent. A change that fails is retried, and becomes the network's
-/// [problem](crate::Networks::cluster_problem) if the failure lasts.
+/// The network [`CLUSTER`](crate::CLUSTER) of one agent. A change that fails is retried, and
+/// becomes the network's [problem](crate::Networks::cluster_problem) if the failure lasts.
 #[derive(Clone)]
 pub struct ClusterNetwork {
     pub(crate) bridge: Arc<Bridge>,
@@ -36,8 +37,8 @@ impl ClusterNetwork {
         Self { bridge, report: watch::Sender::default(), is_granted: watch::Sender::default() }
     }
 
-    /// Begins a conversation with a master, and returns the information for that master. `address` is this machine's end
-    /// of the tunnel.
+    /// Begins a conversation with a master, and returns the information for that master. `address`
+    /// is this machine's end of the tunnel.
     pub async fn report(&self, address: Option<Ipv4Addr>) -> watch::Receiver<ClusterReport> {
         self.change(move |cluster, pool| {
             cluster.address = address;
@@ -57,7 +58,8 @@ impl ClusterNetwork {
         self.bridge.probe_request.notify_one();
     }
 
-    /// Changes the addresses that filters allow. Ignores roles that are not in [`ClusterReport::roles`].
+    /// Changes the addresses that filters allow. Ignores roles that are not in
+    /// [`ClusterReport::roles`].
     pub async fn update_roles(&self, updates: Vec<RoleUpdate>) {
         let bridge = self.bridge.clone();
         unblock(move || {
@@ -68,7 +70,8 @@ impl ClusterNetwork {
         .await;
     }
 
-    /// Resumes the network with the stored settings. `guests` are the running containers on CNI networks. Blocks.
+    /// Resumes the network with the stored settings. `guests` are the running containers on CNI
+    /// networks. Blocks.
     pub(crate) fn recover(
         &self,
         namespace_dir: &Path,
@@ -85,7 +88,8 @@ impl ClusterNetwork {
         self.bridge.recover(running, ended.into_iter());
     }
 
-    /// Waits for a subnet, as long as the master may be about to send it. The launch then names the reason for a lack.
+    /// Waits for a subnet, as long as the master may be about to send it. The launch then names the
+    /// reason for a lack.
     pub(crate) async fn wait_for_subnet(&self) {
         let mut is_granted = self.is_granted.subscribe();
         timeout(ASSIGNMENT_TIMEOUT, is_granted.wait_for(Option::is_some)).await.ok();

@@ -1,4 +1,5 @@
-//! The file with the addresses of the followed roles: a snapshot and then updates, each as a line of JSON.
+//! The file with the addresses of the followed roles: a snapshot and then updates, each as a line
+//! of JSON.
 //!
 //! Rewriting the file for each update would cost as much as the cluster is large.
 

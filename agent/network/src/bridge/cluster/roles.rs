@@ -1,7 +1,8 @@
 //! The addresses of the roles that this agent follows, without I/O.
 //!
-//! A role stays followed after its last filter is gone. A restarted container thus knows its clients at once, and the
-//! master, which sends a role's full list only once, cannot miss a short pause of the interest.
+//! A role stays followed after its last filter is gone. A restarted container thus knows its
+//! clients at once, and the master, which sends a role's full list only once, cannot miss a short
+//! pause of the interest.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -63,7 +64,8 @@ impl Roles {
         updates.collect()
     }
 
-    /// Returns the addresses that `update` has really added and removed, or `None` if its role is not followed.
+    /// Returns the addresses that `update` has really added and removed, or `None` if its role is
+    /// not followed.
     pub(super) fn update(&self, update: &RoleUpdate) -> Option<RoleUpdate> {
         let mut roles = self.0.lock();
         let addresses = roles.get_mut(&update.role)?;
@@ -86,7 +88,8 @@ pub(super) fn needed_roles<'a>(
     accesses.filter_map(|access| access.allowed_roles(isolate_roles)).flatten().collect()
 }
 
-/// Fails if a `new` container needs more roles than its team may add to those of the `running` containers.
+/// Fails if a `new` container needs more roles than its team may add to those of the `running`
+/// containers.
 pub(super) fn check_share(new: &Access, running: &[&Access]) -> Result<(), NetworkError> {
     let team = top_level_role(&new.role);
     let of_team = running.iter().copied().filter(|access| top_level_role(&access.role) == team);

@@ -1,6 +1,8 @@
-//! The state of the cluster network, and the files from which a restarted agent restores it without a master.
+//! The state of the cluster network, and the files from which a restarted agent restores it without
+//! a master.
 //!
-//! The files are in the runtime directory, so `mezzo doctor` can read them, and a full disk normally does not affect them.
+//! The files are in the runtime directory, so `mezzo doctor` can read them, and a full disk
+//! normally does not affect them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -63,7 +65,8 @@ impl Cluster {
         }
     }
 
-    /// Makes the next start wait for a master. The free list stays, because peers may still know its addresses.
+    /// Makes the next start wait for a master. The free list stays, because peers may still know
+    /// its addresses.
     pub fn forget(self) {
         for extension in [SETTINGS, ROLES] {
             let deleted =
@@ -83,7 +86,8 @@ impl Cluster {
         }
     }
 
-    /// Returns the number for a new container, whose address then has no flows of an earlier container.
+    /// Returns the number for a new container, whose address then has no flows of an earlier
+    /// container.
     pub fn allocate(
         &mut self,
         subnets: Subnets,
@@ -100,7 +104,8 @@ impl Cluster {
         conntrack.forget_addresses(
             &unused.iter().flat_map(|number| subnets.addresses(*number)).collect(),
         )?;
-        // A reboot empties the runtime directory, while a peer may still trust the addresses of the last boot.
+        // A reboot empties the runtime directory, while a peer may still trust the addresses of the
+        // last boot.
         let start =
             RandomState::new().hash_one(subnets.v4) as u32 & subnets.v4.hostmask().to_bits();
         self.free.refill(unused, start);
@@ -151,7 +156,8 @@ impl Cluster {
         }
     }
 
-    /// Returns whether a container has a filter, or may be a client in the filter of another container.
+    /// Returns whether a container has a filter, or may be a client in the filter of another
+    /// container.
     pub(super) fn affects_filters(&self, access: &Access) -> bool {
         access.allowed_roles(self.isolates_roles()).is_some() || self.roles.follows(&access.role)
     }

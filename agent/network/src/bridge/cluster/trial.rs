@@ -1,7 +1,7 @@
 //! Tests the tunnel to every peer.
 //!
-//! The peer's rules answer a datagram for its gateway with "port unreachable". The test thus needs neither a running agent
-//! nor a master.
+//! The peer's rules answer a datagram for its gateway with "port unreachable". The test thus needs
+//! neither a running agent nor a master.
 
 use std::io;
 use std::net::{Ipv4Addr, UdpSocket};
@@ -15,7 +15,8 @@ use crate::bridge::{Kind, problem_file};
 use crate::error::failed_to;
 use crate::{ClusterSettings, NetworkError, Peer};
 
-/// The attempts together last longer than a second, after which the kernel's rate limit allows another answer.
+/// The attempts together last longer than a second, after which the kernel's rate limit allows
+/// another answer.
 const ATTEMPTS: usize = 4;
 const TIMEOUT: Duration = Duration::from_millis(400);
 
@@ -42,7 +43,8 @@ pub struct TunnelTrial {
 }
 
 impl TunnelTrial {
-    /// Tests the tunnel of the agent that has `namespace_dir`. Returns `None` if that agent has no tunnel. Blocks.
+    /// Tests the tunnel of the agent that has `namespace_dir`. Returns `None` if that agent has no
+    /// tunnel. Blocks.
     ///
     /// # Errors
     /// The agent's settings are unreadable, or no socket can be opened.

@@ -1,7 +1,8 @@
 //! The VXLAN link, and the routes of the cluster network.
 //!
-//! The link learns nothing. Each peer has a route to its subnet, a neighbour entry for the route's next hop, and a
-//! forwarding entry that leads from the neighbour's MAC address to the peer's machine. All are derived from the subnet.
+//! The link learns nothing. Each peer has a route to its subnet, a neighbour entry for the route's
+//! next hop, and a forwarding entry that leads from the neighbour's MAC address to the peer's
+//! machine. All are derived from the subnet.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -68,8 +69,8 @@ impl Tunnel {
         close().map_err(failed_to("delete the outdated tunnel of the cluster network"))
     }
 
-    /// Creates or corrects the link and the routes. The host sends from its address `source`. If all is correct, the
-    /// kernel emits no event, which would cause another call.
+    /// Creates or corrects the link and the routes. The host sends from its address `source`. If
+    /// all is correct, the kernel emits no event, which would cause another call.
     pub(super) fn configure(
         &mut self,
         settings: &ClusterSettings,
@@ -80,7 +81,8 @@ impl Tunnel {
         }
         let links = &mut Links::open().map_err(failed_to("open a netlink socket"))?;
         let routes = links.routes().map_err(failed_to("list the host's routes"))?;
-        // This route keeps unknown addresses from the default route, and brings stable addresses to the rules.
+        // This route keeps unknown addresses from the default route, and brings stable addresses to
+        // the rules.
         let range = settings.routed_range();
         if !destinations(&routes, self.gateway.index).contains(&range) {
             links
@@ -121,8 +123,8 @@ impl Tunnel {
         }
         if !link.is_running {
             sysctl::set_ipv6(&name, false)?;
-            // The agents of one machine all send through the first tunnel, but each receives on its own tunnel. That
-            // needs the loose mode, which works only on a link with an address.
+            // The agents of one machine all send through the first tunnel, but each receives on its
+            // own tunnel. That needs the loose mode, which works only on a link with an address.
             sysctl::set(&format!("ipv4/conf/{name}/rp_filter"), "2")?;
             links.add_address(link.index, Ipv4Net::from(source).into())?;
             if has_vmware_adapter() {
@@ -133,7 +135,8 @@ impl Tunnel {
         Ok(link.index)
     }
 
-    /// A peer's route is added last and deleted last, so `routed` shows the remaining work also after a crash.
+    /// A peer's route is added last and deleted last, so `routed` shows the remaining work also
+    /// after a crash.
     fn set_peers(
         &mut self,
         links: &mut Links,
@@ -195,14 +198,16 @@ fn vxlan_options(links: &mut Links, tunnel: &TunnelSettings) -> io::Result<Vec<I
         InfoVxlan::PortRange((*SOURCE_PORTS.start(), *SOURCE_PORTS.end())),
         InfoVxlan::Learning(false),
     ];
-    // Peers accept only this source address. Behind NAT, the machine does not have the address itself.
+    // Peers accept only this source address. Behind NAT, the machine does not have the address
+    // itself.
     if links.with_address(tunnel.address.into())?.is_some() {
         options.push(InfoVxlan::Local(tunnel.address));
     }
     Ok(options)
 }
 
-/// Returns the forwarding entry and the neighbour entry of a peer. In a deletion, 0.0.0.0 matches every `address`.
+/// Returns the forwarding entry and the neighbour entry of a peer. In a deletion, 0.0.0.0 matches
+/// every `address`.
 fn entries(index: u32, subnet: Ipv4Net, address: Ipv4Addr) -> [NeighbourMessage; 2] {
     let entry = |family, destination: Ipv4Addr| {
         let mut message = NeighbourMessage::default();
@@ -219,7 +224,8 @@ fn entries(index: u32, subnet: Ipv4Net, address: Ipv4Addr) -> [NeighbourMessage;
     [forwarding, entry(AddressFamily::Inet, subnet.network())]
 }
 
-/// Returns the VXLAN id of the packets for `subnet`. With different ids, the agents of one machine can share the port.
+/// Returns the VXLAN id of the packets for `subnet`. With different ids, the agents of one machine
+/// can share the port.
 fn network_id(subnet: Ipv4Net) -> u32 {
     subnet.network().to_bits() >> 8
 }
@@ -229,8 +235,8 @@ fn mac_address(subnet: Ipv4Net) -> Vec<u8> {
     [PREFIX, &subnet.network().octets()].concat()
 }
 
-/// VMware's adapter corrupts the checksums of tunnels on unusual ports. Other machines keep the offload, because
-/// segmentation offload, and so most of the throughput, depends on it.
+/// VMware's adapter corrupts the checksums of tunnels on unusual ports. Other machines keep the
+/// offload, because segmentation offload, and so most of the throughput, depends on it.
 fn has_vmware_adapter() -> bool {
     fs::read_dir("/sys/class/net").into_iter().flatten().flatten().any(|link| {
         link.path().join("device/driver").read_link().is_ok_and(|path| path.ends_with("vmxnet3"))

@@ -14,11 +14,12 @@ use crate::error::failed_to;
 use crate::links::{Links, Route};
 use crate::{NetworkError, TunnelSettings};
 
-/// Local networks take the default subnets of the bridge networks from this slot on, which hardly any machine uses.
+/// Local networks take the default subnets of the bridge networks from this slot on, which hardly
+/// any machine uses.
 const FIRST_BORROWED_SLOT: usize = 8;
 
-/// Returns the IPv4 ranges that the host uses, including its bridge networks. Omits default routes, the cluster network,
-/// and ranges inside other ranges. Blocks briefly.
+/// Returns the IPv4 ranges that the host uses, including its bridge networks. Omits default routes,
+/// the cluster network, and ranges inside other ranges. Blocks briefly.
 ///
 /// # Errors
 /// The kernel does not list its links or routes.
@@ -34,7 +35,8 @@ pub fn host_routes() -> Result<Vec<Ipv4Net>, NetworkError> {
 /// Returns the MTU of the link that has `address`, or else of the default route.
 pub(super) fn mtu(address: Option<Ipv4Addr>) -> io::Result<u32> {
     let links = &mut Links::open()?;
-    // A service address is often on the loopback interface, whose MTU says nothing about the network.
+    // A service address is often on the loopback interface, whose MTU says nothing about the
+    // network.
     if let Some(address) = address
         && let Some(link) = links.with_address(address.into())?
         && link.name != "lo"
@@ -45,8 +47,8 @@ pub(super) fn mtu(address: Option<Ipv4Addr>) -> io::Result<u32> {
     veth::mtu(links, &routes)
 }
 
-/// Fails if the host routes a part of the range elsewhere. A wider route, such as the 10.0.0.0/8 of a VPN, loses only the
-/// range, which the operator has accepted.
+/// Fails if the host routes a part of the range elsewhere. A wider route, such as the 10.0.0.0/8 of
+/// a VPN, loses only the range, which the operator has accepted.
 pub(super) fn check_unused(
     links: &mut Links,
     gateway: Gateway,

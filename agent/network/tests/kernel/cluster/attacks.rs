@@ -9,7 +9,8 @@ use crate::node::{Node, ip, receive};
 /// A source port that the tunnel itself uses.
 const SOURCE_PORT: u16 = 800;
 
-/// Returns the payload of a tunnel packet for the agent `near`, with a datagram from `source` to port 80 of `target`.
+/// Returns the payload of a tunnel packet for the agent `near`, with a datagram from `source` to
+/// port 80 of `target`.
 fn forged_packet(source: &str, target: &Node) -> Vec<u8> {
     let vxlan = [8, 0, 0, 0, 10, 192, 0, 0];
     let ethernet = [2, 0x76, 10, 192, 0, 0, 2, 0, 0, 0, 0, 1, 8, 0];

@@ -1,4 +1,5 @@
-//! The parts of the router's systemd unit that the other daemons lack: its user, its sockets and its draining workers.
+//! The parts of the router's systemd unit that the other daemons lack: its user, its sockets and
+//! its draining workers.
 
 use std::fs::DirBuilder;
 use std::os::unix::fs::{DirBuilderExt, lchown};
@@ -30,7 +31,8 @@ pub(super) struct RouterUnit {
 }
 
 impl RouterUnit {
-    /// Prepares the router's files. Also returns the command that runs `program` as the router's user.
+    /// Prepares the router's files. Also returns the command that runs `program` as the router's
+    /// user.
     pub(super) fn prepare(
         config: &ConfigDir,
         settings: &Settings,

@@ -1,4 +1,5 @@
-//! Keeps the router's listening sockets open between its runs, like systemd's file descriptor store (sd_notify(3)).
+//! Keeps the router's listening sockets open between its runs, like systemd's file descriptor store
+//! (sd_notify(3)).
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -43,7 +44,8 @@ impl SocketStore {
         Ok(())
     }
 
-    /// Passes the sockets to `command`. Every new child inherits the returned descriptors until they are dropped.
+    /// Passes the sockets to `command`. Every new child inherits the returned descriptors until
+    /// they are dropped.
     pub(super) fn lend_to(&mut self, command: &mut Command) -> io::Result<Vec<OwnedFd>> {
         // An unread socket of the last run would keep its port busy.
         for _ in 0..CAPACITY {
@@ -73,7 +75,8 @@ impl SocketStore {
         }
     }
 
-    /// Duplicates the sockets into the first gap of the descriptor table that has room for all sockets.
+    /// Duplicates the sockets into the first gap of the descriptor table that has room for all
+    /// sockets.
     fn consecutive_copies(&self) -> io::Result<Vec<OwnedFd>> {
         let sockets = Vec::from_iter(self.sockets.values());
         let mut copies = Vec::new();

@@ -1,4 +1,5 @@
-//! Two groups are founded at the same time, and each group has a node that was given an address in the other group.
+//! Two groups are founded at the same time, and each group has a node that was given an address in
+//! the other group.
 
 use tempfile::TempDir;
 
@@ -26,15 +27,16 @@ fn groups_with_mixed_up_addresses_do_not_merge() {
     let mut listener = |is_here_group: bool, id: u64| {
         if is_here_group { &mut here } else { &mut there }.remove(&id).expect("bound")
     };
-    // Misconfigure node 1 of group "here" and node 2 of group "there": each takes the other for its partner.
+    // Misconfigure node 1 of group "here" and node 2 of group "there": each takes the other for its
+    // partner.
     let mixed = Addresses::from([(1, addresses_here[&1]), (2, addresses_there[&2])]);
     let first_here = start(1, &dirs[0], &mixed, "here", listener(true, 1));
     let second_there = start(2, &dirs[1], &mixed, "there", listener(false, 2));
     // The other node of each group starts with the correct addresses of its own group.
     let second_here = start(2, &dirs[2], &addresses_here, "here", listener(true, 2));
     let first_there = start(1, &dirs[3], &addresses_there, "there", listener(false, 1));
-    // So far no two nodes can reach each other in both directions, so there is no leader. Correcting the addresses lets
-    // each group form.
+    // So far no two nodes can reach each other in both directions, so there is no leader.
+    // Correcting the addresses lets each group form.
     for (node, addresses) in [(&first_here, &addresses_here), (&second_there, &addresses_there)] {
         node.connect(addresses);
     }

@@ -1,4 +1,5 @@
-//! A test node that communicates over loopback. It applies each committed payload by storing the payload as a key.
+//! A test node that communicates over loopback. It applies each committed payload by storing the
+//! payload as a key.
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};
@@ -21,7 +22,8 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct Node {
     runtime: Option<Runtime>,
     peers: Peers,
-    /// The log handle, shared with the thread that applies the log's events. Removing the handle stops the log.
+    /// The log handle, shared with the thread that applies the log's events. Removing the handle
+    /// stops the log.
     log: Arc<Mutex<Option<Log>>>,
     store: Store,
     consumer: Option<std::thread::JoinHandle<()>>,
@@ -85,7 +87,8 @@ impl Node {
             bootstrap_data,
             state: Some(StateFamilies { families: vec![STATE], applied: (STATE, b"") }),
             retain_bytes: 500,
-            // Use a long election timeout, so that the timeout cannot be the cause of a failover in the tests.
+            // Use a long election timeout, so that the timeout cannot be the cause of a failover in
+            // the tests.
             election_ticks: 5000,
             ..Config::new(id)
         };
@@ -185,7 +188,8 @@ impl Node {
     /// Stops the node's thread and closes all its sockets at once.
     pub fn kill(mut self) {
         if let Some(runtime) = self.runtime.take() {
-            // A handler may hold the store. A thread that closes RocksDB while the process exits would abort it.
+            // A handler may hold the store. A thread that closes RocksDB while the process exits
+            // would abort it.
             runtime.shutdown_timeout(TEST_TIMEOUT);
         }
         self.log.lock().take();

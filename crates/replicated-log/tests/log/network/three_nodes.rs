@@ -29,8 +29,8 @@ fn group_fails_over_readmits_old_leader_and_adds_fourth_node() {
     nodes.remove(&first_leader).expect("leads").kill();
     let second_leader = leader_of(&nodes);
     nodes[&second_leader].commit(20);
-    // The election timeout is at least five seconds, so a faster failover shows that the broken connection triggered
-    // the election.
+    // The election timeout is at least five seconds, so a faster failover shows that the broken
+    // connection triggered the election.
     let failover_time = start.elapsed();
     assert!(failover_time < Duration::from_secs(4), "{failover_time:?}");
     // Commit more than the log retains, so that the old leader needs a snapshot.
@@ -53,8 +53,8 @@ fn group_fails_over_readmits_old_leader_and_adds_fourth_node() {
     wait_until("the fourth's vote", || {
         let leader = leader_of(&nodes);
         let result = nodes[&leader].log().change_members(2, MembershipChange::Promote(4));
-        // Accept `Full`: the test repeats the promotion request, and with a slow disk the repeats can fill the log's
-        // queue.
+        // Accept `Full`: the test repeats the promotion request, and with a slow disk the repeats
+        // can fill the log's queue.
         assert!(matches!(result, Ok(()) | Err(ProposeError::Full)), "{result:?}");
         nodes[&4].status().voters == [1, 2, 3, 4]
     });

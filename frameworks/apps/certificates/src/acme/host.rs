@@ -17,7 +17,8 @@ const DELAYS: [Duration; 6] = [
     DELAY_MAX,
 ];
 const DELAY_MAX: Duration = Duration::from_hours(3);
-/// Maximum number of failures in an hour, even if an operator asks for retries. Let's Encrypt allows five.
+/// Maximum number of failures in an hour, even if an operator asks for retries. Let's Encrypt
+/// allows five.
 const HOURLY_FAILURES_MAX: usize = 4;
 /// Maximum length of a stored error. It may quote the response of any web server.
 const ERROR_CHARS_MAX: usize = 500;
@@ -43,7 +44,8 @@ pub(crate) struct Host {
 }
 
 impl Host {
-    /// Returns the time of the next job. A certificate of another authority, such as a test service, is replaced at once.
+    /// Returns the time of the next job. A certificate of another authority, such as a test
+    /// service, is replaced at once.
     pub fn due(&self, directory: &str) -> Timestamp {
         let current = self.issued.as_ref().filter(|issued| issued.directory == directory);
         let mut due = current.map(|issued| issued.renew_at).unwrap_or_default();
@@ -58,7 +60,8 @@ impl Host {
         due
     }
 
-    /// Returns the time until which the record saves an order or enforces a delay, if its route returns.
+    /// Returns the time until which the record saves an order or enforces a delay, if its route
+    /// returns.
     pub fn useful_until(&self) -> Timestamp {
         let expiry = self.issued.as_ref().map(|issued| issued.certificate.not_after);
         expiry.max(self.failed_at.last().map(|last| last.plus(DELAY_MAX))).unwrap_or_default()

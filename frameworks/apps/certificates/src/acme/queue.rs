@@ -14,7 +14,8 @@ use crate::records::{Journal, Record, host_key};
 const HOSTS_MAX: usize = 2000;
 /// Maximum number of jobs that run at the same time.
 const JOBS_MAX: usize = 4;
-/// New orders are limited to a burst, and then to one per interval. Let's Encrypt allows 300 in three hours.
+/// New orders are limited to a burst, and then to one per interval. Let's Encrypt allows 300 in
+/// three hours.
 const ORDER_BURST: u32 = 100;
 const ORDER_INTERVAL: Duration = Duration::from_mins(1);
 
@@ -83,7 +84,8 @@ impl Acme {
         }
     }
 
-    /// Keeps the records of removed routes as long as possible, because authorities limit equal certificates.
+    /// Keeps the records of removed routes as long as possible, because authorities limit equal
+    /// certificates.
     fn prune(&mut self, now: Timestamp, wanted: &Wanted<'_>, journal: &mut Journal) {
         let mut unused = Vec::new();
         for (name, host) in &self.hosts {
@@ -100,8 +102,8 @@ impl Acme {
         }
     }
 
-    /// Open orders come first. The tenants with the fewest due hosts follow, so that a flood of routes delays only its
-    /// own tenant. Within a tenant, renewals precede first orders.
+    /// Open orders come first. The tenants with the fewest due hosts follow, so that a flood of
+    /// routes delays only its own tenant. Within a tenant, renewals precede first orders.
     fn sort_by_priority(&self, due: &mut [String], wanted: &Wanted<'_>) {
         let mut counts: BTreeMap<&PathId, usize> = BTreeMap::new();
         for name in due.iter() {

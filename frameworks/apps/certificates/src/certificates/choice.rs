@@ -1,4 +1,5 @@
-//! Chooses the certificate of each host. A secret serves only the hosts whose routes name it, even if it covers more.
+//! Chooses the certificate of each host. A secret serves only the hosts whose routes name it, even
+//! if it covers more.
 
 use mezzo_apps_model::Timestamp;
 use mezzo_apps_model::certificates::CertificateSet;

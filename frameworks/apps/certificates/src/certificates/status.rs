@@ -11,7 +11,8 @@ use super::Certificates;
 use crate::{Obstacle, SecretId};
 
 impl Certificates {
-    /// Returns the status of a host. Returns `None` if no route needs or gets a certificate for the host.
+    /// Returns the status of a host. Returns `None` if no route needs or gets a certificate for the
+    /// host.
     pub fn status(&self, host: &str, now: Timestamp) -> Option<CertificateStatus> {
         let need = self.demand.of_host(host)?;
         let secret = self.secret_of(host, need);

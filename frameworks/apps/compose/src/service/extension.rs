@@ -66,7 +66,8 @@ pub(super) fn write(service: &mut Service<'_>) {
     }
 }
 
-/// Returns the indexes of the ports that the `routes` of `settings` lead to. The scheduler reports invalid routes.
+/// Returns the indexes of the ports that the `routes` of `settings` lead to. The scheduler reports
+/// invalid routes.
 pub(super) fn routed_ports(settings: &Value) -> Vec<usize> {
     let routes = settings["routes"].as_array().into_iter().flatten();
     let parse = |route: &Value| match route {

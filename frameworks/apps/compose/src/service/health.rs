@@ -10,7 +10,8 @@ use crate::report::EXTENSION;
 const DEFAULT_SECONDS: u32 = 30;
 /// Docker's default of `start_interval`.
 const START_INTERVAL_SECONDS: u32 = 5;
-/// Minimum time in which an instance can become healthy. Compose never kills a slow starter, so files omit `start_period`.
+/// Minimum time in which an instance can become healthy. Compose never kills a slow starter, so
+/// files omit `start_period`.
 const GRACE_SECONDS_MIN: u32 = 60;
 
 pub(super) fn write(service: &mut Service<'_>) {
@@ -76,7 +77,8 @@ fn command(test: &Node<'_>) -> Option<HealthCommand> {
     }
 }
 
-/// Keeps connections away from an instance that does not listen yet. The user has not asked for this check, so it kills nothing.
+/// Keeps connections away from an instance that does not listen yet. The user has not asked for
+/// this check, so it kills nothing.
 fn check_routed_port(service: &mut Service<'_>) {
     let extension = &service.node.value[EXTENSION];
     let routed =

@@ -11,7 +11,8 @@ use crate::project::Project;
 const STARTED: &str = "service_started";
 const HEALTHY: &str = "service_healthy";
 const COMPLETED: &str = "service_completed_successfully";
-/// Number of retries of a job with `restart: on-failure`. Docker has no limit, but a deployment must end.
+/// Number of retries of a job with `restart: on-failure`. Docker has no limit, but a deployment
+/// must end.
 const JOB_RETRIES: u32 = 10;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -88,7 +89,8 @@ pub(super) fn write(service: &mut Service<'_>) {
     dependencies(service);
 }
 
-/// Returns whether a service runs to completion. All profiles count, because a stored app cannot become a job.
+/// Returns whether a service runs to completion. All profiles count, because a stored app cannot
+/// become a job.
 fn is_job(project: &Project<'_>, name: &str, node: &Node<'_>) -> bool {
     let services = project.all_services.as_object().into_iter().flatten();
     let conditions =

@@ -4,7 +4,8 @@ use crate::node::Node;
 
 /// The modes by which no mount of a container reaches the host.
 const PROPAGATIONS: [&str; 4] = ["private", "rprivate", "slave", "rslave"];
-/// Options that change nothing here: agents set no SELinux labels, are not Macs, and copy nothing into named volumes.
+/// Options that change nothing here: agents set no SELinux labels, are not Macs, and copy nothing
+/// into named volumes.
 const SATISFIED_OPTIONS: [&str; 7] =
     ["rw", "z", "Z", "cached", "delegated", "consistent", "nocopy"];
 

@@ -91,8 +91,8 @@ fn aliases(service: &mut Service<'_>) {
     service.set("mezzo/aliases", aliases);
 }
 
-/// Lets an instance reach itself by name. DNS answers with the stable address, on which a server cannot listen, and which
-/// refuses the instance's health check until that check has passed.
+/// Lets an instance reach itself by name. DNS answers with the stable address, on which a server
+/// cannot listen, and which refuses the instance's health check until that check has passed.
 fn own_names(service: &mut Service<'_>, aliases: &BTreeSet<String>) {
     let node = service.node;
     let own = label(service.name);

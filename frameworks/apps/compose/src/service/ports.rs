@@ -1,4 +1,5 @@
-//! `ports` and `expose`. As in Swarm, a published TCP port is open on the routers, wherever the instances run.
+//! `ports` and `expose`. As in Swarm, a published TCP port is open on the routers, wherever the
+//! instances run.
 
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
@@ -109,7 +110,8 @@ fn publish(
     }
 }
 
-/// Explains why the routers do not open `port`. The scheduler would refuse the route too, but not in the file's terms.
+/// Explains why the routers do not open `port`. The scheduler would refuse the route too, but not
+/// in the file's terms.
 fn refusal(options: &Options, port: u16, target: u16) -> Option<String> {
     let allowed = options.allowed_ports.as_ref()?;
     let is_for_daemons = RESERVED_PORTS.contains(&port) || matches!(port, 80 | 443);
@@ -135,7 +137,8 @@ fn expose(entry: &Entry, mappings: &mut Vec<PortMapping>) {
     }
 }
 
-/// Returns the index of a mapping. Joins TCP and UDP, because a definition may name each host port only once.
+/// Returns the index of a mapping. Joins TCP and UDP, because a definition may name each host port
+/// only once.
 fn add(mappings: &mut Vec<PortMapping>, new: PortMapping) -> usize {
     for (index, old) in mappings.iter_mut().enumerate() {
         if *old == new {

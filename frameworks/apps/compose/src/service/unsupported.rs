@@ -1,4 +1,5 @@
-//! The keys that have no equivalent. A key is an error if the service would be wrong or less safe without it.
+//! The keys that have no equivalent. A key is an error if the service would be wrong or less safe
+//! without it.
 
 use super::Service;
 use crate::project::PIPE_REMEDY;

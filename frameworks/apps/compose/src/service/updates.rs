@@ -32,7 +32,8 @@ pub(super) fn write(service: &mut Service<'_>) {
     let stops_first = service.is_exclusive || order == Some("stop-first");
     let replicas = service.replicas().max(1) as f64;
     let share = |count: u32| (f64::from(count) / replicas + TINY_SHARE).min(1.0);
-    // A new strategy replaces all instances, so it depends on the number of replicas only where it must.
+    // A new strategy replaces all instances, so it depends on the number of replicas only where it
+    // must.
     let (minimum, over) = match (stops_first, parallelism) {
         (_, Some(0)) if stops_first || service.is_global() => (0.0, 0.0),
         (_, Some(2..)) if service.is_global() => {

@@ -47,7 +47,8 @@ fn anonymous_volume(service: &mut Service<'_>, mount: &Mount<'_>) {
     service.parameter("mount", format!("target={target},readonly={is_read_only}"), origin);
 }
 
-/// An absolute path in the project is local, because `docker compose config` and `$PWD` produce such paths.
+/// An absolute path in the project is local, because `docker compose config` and `$PWD` produce
+/// such paths.
 fn is_on_agent(path: &str, project: &Path) -> bool {
     path.starts_with('/') && !(Path::new(path).starts_with(project) && project.parent().is_some())
 }
@@ -135,7 +136,8 @@ fn persistent_volume(
     service.is_exclusive = true;
     service
         .push(FIELD, json!({ "containerPath": key, "persistent": { "size": volume.size_mb() } }));
-    // Only one user may enter the volume itself. A subdirectory gets the permissions that the image expects.
+    // Only one user may enter the volume itself. A subdirectory gets the permissions that the image
+    // expects.
     service.push(FIELD, entry(mount, "hostPath", json!(format!("{key}/_data"))));
 }
 
@@ -161,7 +163,8 @@ fn plugin_volume(
     service.push(FIELD, entry(mount, "external", json!(volume)));
 }
 
-/// Counts the services that write to a volume. All profiles count, so that `--profile` restarts no other service.
+/// Counts the services that write to a volume. All profiles count, so that `--profile` restarts no
+/// other service.
 fn writers(services: &Value, key: &str) -> usize {
     // The errors of inactive services do not matter.
     let report = &Report::default();

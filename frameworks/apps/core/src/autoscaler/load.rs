@@ -6,8 +6,8 @@ use mezzo_apps_model::LoadMetric;
 
 use crate::workload::counted;
 
-/// Number of instances that a step may add to a small app. A larger app may double. Only working instances count, so
-/// an app that cannot start its instances does not climb to its maximum.
+/// Number of instances that a step may add to a small app. A larger app may double. Only working
+/// instances count, so an app that cannot start its instances does not climb to its maximum.
 const STEP_MIN: u32 = 4;
 /// Share of one instance's target that is ignored, so that a rounding error starts no instance.
 const TOLERANCE: f64 = 0.01;
@@ -16,7 +16,8 @@ const TOLERANCE: f64 = 0.01;
 pub(super) struct Load {
     pub metric: LoadMetric,
     pub target: f64,
-    /// Sum over the measured instances. Unlike a mean, the sum stays the same while new instances start.
+    /// Sum over the measured instances. Unlike a mean, the sum stays the same while new instances
+    /// start.
     pub total: f64,
     pub measured: u32,
     /// False if an instance or a router is missing from `total`.
@@ -24,7 +25,8 @@ pub(super) struct Load {
 }
 
 impl Load {
-    /// Returns the number of instances for an app that now has `count`. Incomplete data can only raise that number.
+    /// Returns the number of instances for an app that now has `count`. Incomplete data can only
+    /// raise that number.
     pub fn proposal(&self, count: u32) -> u32 {
         if self.measured == 0 {
             return count;
@@ -38,7 +40,8 @@ impl Load {
             _ if self.mean() > self.target => count,
             LoadMetric::Cpu | LoadMetric::Concurrency => needed,
             LoadMetric::RunQueueDelay if self.mean() > self.target / 2.0 => count,
-            // The delay stays near zero until the CPUs are full, so it does not tell how many instances could stop.
+            // The delay stays near zero until the CPUs are full, so it does not tell how many
+            // instances could stop.
             LoadMetric::RunQueueDelay => count - count.div_ceil(10),
         }
     }

@@ -8,7 +8,8 @@ use mezzo_types::{AgentId, Now, TaskId};
 use super::AGE_MAX;
 use crate::Instance;
 
-/// The counters of the framework's tasks, by the agent that reported them. A custom executor appears under its own id.
+/// The counters of the framework's tasks, by the agent that reported them. A custom executor
+/// appears under its own id.
 pub type Usage = BTreeMap<(AgentId, TaskId), TaskUsage>;
 
 /// The counters of a task since its start.
@@ -22,7 +23,8 @@ pub struct TaskUsage {
     pub run_queue_delay: Option<Duration>,
 }
 
-/// The last readings of an app's routed instances. The work of an instance's start is thus never taken for load.
+/// The last readings of an app's routed instances. The work of an instance's start is thus never
+/// taken for load.
 #[derive(Default)]
 pub(super) struct Meters {
     readings: Usage,

@@ -68,8 +68,9 @@ impl Claims {
         self.addresses.get(tenant).copied().unwrap_or(0)
     }
 
-    /// Returns all ports of `range`, beginning after the highest used port, where the search usually ends at once.
-    /// The lower half comes last, because definitions that users bring from Marathon already name those ports.
+    /// Returns all ports of `range`, beginning after the highest used port, where the search
+    /// usually ends at once. The lower half comes last, because definitions that users bring from
+    /// Marathon already name those ports.
     pub fn port_candidates(
         &self,
         range: &RangeInclusive<u16>,

@@ -1,4 +1,5 @@
-//! The owners of host names: the masters, and the roles to which administrators have assigned domains.
+//! The owners of host names: the masters, and the roles to which administrators have assigned
+//! domains.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -43,7 +44,8 @@ struct Record {
 pub(crate) struct Domains {
     /// The role of each assigned domain.
     roles: BTreeMap<String, String>,
-    /// The host names and addresses of the masters. They are not stored, because the masters know them.
+    /// The host names and addresses of the masters. They are not stored, because the masters know
+    /// them.
     masters: BTreeSet<String>,
 }
 
@@ -92,7 +94,8 @@ impl Domains {
         &self.roles
     }
 
-    /// Returns the innermost assigned domain that contains `host`, unless `role` may use that domain.
+    /// Returns the innermost assigned domain that contains `host`, unless `role` may use that
+    /// domain.
     pub fn foreign_domain<'a>(&self, host: &'a str, role: &str) -> Option<&'a str> {
         let domain = enclosing(host).find(|domain| self.roles.contains_key(*domain))?;
         if is_same_or_subrole(role, &self.roles[domain]) { None } else { Some(domain) }
@@ -100,8 +103,8 @@ impl Domains {
 
     /// Checks that an app of `role` may add a route for `host`.
     ///
-    /// Browsers share cookies between the ports of a host, and accept them from its subdomains. A page under such a name
-    /// could therefore lock its visitors out of the web interface.
+    /// Browsers share cookies between the ports of a host, and accept them from its subdomains. A
+    /// page under such a name could therefore lock its visitors out of the web interface.
     pub fn check_route(&self, host: &str, role: &str) -> Result<(), RouteError> {
         if self.masters.contains(host) || MASTER_ALIASES.contains(&host) {
             return Err(RouteError::Master);

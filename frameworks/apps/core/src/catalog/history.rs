@@ -7,12 +7,15 @@ use mezzo_apps_model::{App, Timestamp};
 
 use crate::store::encode;
 
-/// Size of an app's versions above which the oldest are dropped. It keeps an app within 50 KiB of memory.
+/// Size of an app's versions above which the oldest are dropped. It keeps an app within 50 KiB of
+/// memory.
 const BYTES_MAX: usize = 32 << 10;
-/// Number of versions that are kept regardless of their size, so that large apps can be rolled back too.
+/// Number of versions that are kept regardless of their size, so that large apps can be rolled back
+/// too.
 const VERSIONS_MIN: usize = 5;
 
-/// Definitions by version, as JSON, which is several times smaller than an [`App`]. `None` marks a removal of the app.
+/// Definitions by version, as JSON, which is several times smaller than an [`App`]. `None` marks a
+/// removal of the app.
 #[derive(Default)]
 pub(super) struct History(BTreeMap<Timestamp, Option<Box<[u8]>>>);
 
@@ -37,7 +40,8 @@ impl History {
         self.0.keys().copied()
     }
 
-    /// Drops the oldest versions that are not in use. Returns each dropped version with its successor.
+    /// Drops the oldest versions that are not in use. Returns each dropped version with its
+    /// successor.
     pub fn prune(
         &mut self,
         count_max: usize,

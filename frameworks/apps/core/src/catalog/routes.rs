@@ -1,7 +1,8 @@
 //! The routes of all apps: those in `mezzo.routes`, and those from the labels of marathon-lb.
 //!
-//! A definition with a refused route is never stored. Labels are different, because `--haproxy-group` can give them a
-//! meaning later. The decisions about labels therefore have their own records, so that all leaders publish the same routes.
+//! A definition with a refused route is never stored. Labels are different, because
+//! `--haproxy-group` can give them a meaning later. The decisions about labels therefore have their
+//! own records, so that all leaders publish the same routes.
 
 mod claims;
 mod error;
@@ -57,8 +58,8 @@ impl Routes {
         }
     }
 
-    /// Stores the configured group, or else uses the stored group. A new master's scheduler easily lacks the flag, and
-    /// would otherwise drop all routes from labels when it first leads.
+    /// Stores the configured group, or else uses the stored group. A new master's scheduler easily
+    /// lacks the flag, and would otherwise drop all routes from labels when it first leads.
     fn restore_group(&mut self, snapshot: &mut Snapshot, store: &mut Store) {
         let stored = snapshot.read::<String>(Table::Haproxy).pop();
         let group = self.haproxy_group.take().or_else(|| stored.clone());
@@ -122,12 +123,14 @@ impl Catalog {
         apps.flat_map(move |app| self.routes(&app.id).iter().map(move |route| (app, route)))
     }
 
-    /// Returns the routes of an app that routers serve: all but the TCP routes whose ports are not allowed.
+    /// Returns the routes of an app that routers serve: all but the TCP routes whose ports are not
+    /// allowed.
     pub fn published_routes(&self, id: &PathId) -> impl Iterator<Item = &Route> + use<'_> {
         self.routes(id).iter().filter(move |route| self.routes.check_port(route).is_ok())
     }
 
-    /// Returns the other routes that an app asks for. Each reason continues a sentence about its route.
+    /// Returns the other routes that an app asks for. Each reason continues a sentence about its
+    /// route.
     pub fn unpublished_routes(&self, id: &PathId) -> Vec<(Route, String)> {
         let record = self.routes.labels.get(id);
         let mut routes = record.map(|record| record.refused.clone()).unwrap_or_default();
@@ -154,7 +157,8 @@ impl Catalog {
         !self.routes.undecided.is_empty()
     }
 
-    /// Reads the decisions about labels, and deletes the decisions that a leader with another group has made obsolete.
+    /// Reads the decisions about labels, and deletes the decisions that a leader with another group
+    /// has made obsolete.
     pub(crate) fn restore_routes(&mut self, snapshot: &mut Snapshot, store: &mut Store) {
         self.routes.restore_group(snapshot, store);
         for (id, app) in &self.apps {
@@ -167,7 +171,8 @@ impl Catalog {
             let is_free = !record.accepted.iter().any(|route| self.is_foreign(&record.app, route));
             match self.apps.get(&record.app) {
                 Some(app) if is_free && app.version == record.version => {
-                    // Other records stay stored, so that hosts keep their owners if the earlier group returns.
+                    // Other records stay stored, so that hosts keep their owners if the earlier
+                    // group returns.
                     if record.group == self.routes.haproxy_group {
                         self.routes.set(&app.id, Some(app), Some(record));
                     }
@@ -188,7 +193,8 @@ impl Catalog {
         self.decide(&plan.new_apps(), cx);
     }
 
-    /// Reviews the refused labels in the groups of a stored plan again, because the plan may have ended their conflicts.
+    /// Reviews the refused labels in the groups of a stored plan again, because the plan may have
+    /// ended their conflicts.
     pub(super) fn retry_labels(&mut self, plan: &Plan, cx: &mut Context) {
         let mut ids = BTreeSet::new();
         for group in BTreeSet::from_iter(plan.apps.keys().filter_map(PathId::parent)) {

@@ -10,14 +10,16 @@ use mezzo_toolkit::master_limits::{ROLE_LIST_BYTES_MAX, ROLES_MAX, role_bytes};
 
 use crate::{Config, Error, Plan, tenant};
 
-/// A smaller range of service ports is divided as if it had this size, because its shares would not fit a few apps.
+/// A smaller range of service ports is divided as if it had this size, because its shares would not
+/// fit a few apps.
 const DIVIDED_PORTS_MIN: usize = 64;
 
 pub(crate) struct Usage {
     range: RangeInclusive<u16>,
     /// Number of ports from `range` by tenant.
     ports: Shares<PathId>,
-    /// Number of apps by role. The apps of all roles may wait at once, so all roles must fit into the FrameworkInfo.
+    /// Number of apps by role. The apps of all roles may wait at once, so all roles must fit into
+    /// the FrameworkInfo.
     roles: Budget<String>,
     role_bytes: usize,
 }

@@ -9,14 +9,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::InvalidInstanceId;
 
-/// The byte of a UUID whose upper half is its version, and the version for custom layouts (RFC 9562).
+/// The byte of a UUID whose upper half is its version, and the version for custom layouts (RFC
+/// 9562).
 const VERSION_BYTE: usize = 6;
 const CUSTOM_VERSION: u8 = 8;
 /// The bytes of a custom UUID that hold the instance's index.
 const INDEX_BYTES: Range<usize> = 9..12;
 
-/// The id of an instance, written as `shop_web.instance-UUID`. Its tasks add `._app.1`, `._app.2` and so on. In a pod, the
-/// name of the container replaces `_app`.
+/// The id of an instance, written as `shop_web.instance-UUID`. Its tasks add `._app.1`, `._app.2`
+/// and so on. In a pod, the name of the container replaces `_app`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct InstanceId {
@@ -25,8 +26,8 @@ pub struct InstanceId {
 }
 
 impl InstanceId {
-    /// Creates an id from a random UUID. The id contains the index, because nothing else tells the index of a task or
-    /// volume whose record is lost.
+    /// Creates an id from a random UUID. The id contains the index, because nothing else tells the
+    /// index of a task or volume whose record is lost.
     pub(crate) fn new(app: PathId, mut uuid: Uuid16, index: u32) -> InstanceId {
         uuid.0[VERSION_BYTE] = (CUSTOM_VERSION << 4) | (uuid.0[VERSION_BYTE] & 0x0f);
         uuid.0[INDEX_BYTES].copy_from_slice(&index.to_be_bytes()[1..]);

@@ -71,7 +71,8 @@ impl Task {
         checked.map(|container| &container.task).filter(|task| task.state != TaskFinished)
     }
 
-    /// Returns whether a container has ended without success, so that the other containers must end too.
+    /// Returns whether a container has ended without success, so that the other containers must end
+    /// too.
     pub(crate) fn has_lost_container(&self) -> bool {
         self.main_container().is_some_and(|container| container.relevance() < Relevance::Live)
     }

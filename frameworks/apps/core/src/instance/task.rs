@@ -47,7 +47,8 @@ pub struct Task {
     pub(crate) was_routed: bool,
 }
 
-/// The combined result of a task's health checks. The agent reports each failure, but only the first success in a row.
+/// The combined result of a task's health checks. The agent reports each failure, but only the
+/// first success in a row.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Health {
     /// `None` until the first result.
@@ -142,7 +143,8 @@ fn progress(state: TaskState) -> u8 {
     }
 }
 
-/// Returns whether the scheduler expects nothing more of a task. An unknown task that reappears is killed.
+/// Returns whether the scheduler expects nothing more of a task. An unknown task that reappears is
+/// killed.
 pub(crate) fn has_ended(state: TaskState) -> bool {
     is_terminal(state) || state == TaskState::TaskUnknown
 }

@@ -6,7 +6,8 @@ use mezzo_apps_model::{AppNames, Invalid};
 
 use super::Draft;
 
-/// Checks that each alias is a valid label, and is neither the name nor an alias of another app of its group.
+/// Checks that each alias is a valid label, and is neither the name nor an alias of another app of
+/// its group.
 pub(super) fn check(draft: &Draft, framework: &str) -> Result<(), Invalid> {
     let mut errors = Invalid::default();
     let mut claimed = BTreeMap::new();

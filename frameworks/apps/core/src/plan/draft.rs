@@ -157,7 +157,8 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
-    /// Returns the apps of `plan` to their numbers of instances before it, and to the configurations that last worked.
+    /// Returns the apps of `plan` to their numbers of instances before it, and to the
+    /// configurations that last worked.
     pub fn roll_back(&mut self, plan: &Plan) {
         for (id, transition) in &plan.apps {
             match &transition.old {
@@ -170,7 +171,8 @@ impl<'a> Draft<'a> {
         self.roll_back_groups(plan);
     }
 
-    /// Restores the groups of `plan`. Groups are not locked, so later settings and later content stay.
+    /// Restores the groups of `plan`. Groups are not locked, so later settings and later content
+    /// stay.
     fn roll_back_groups(&mut self, plan: &Plan) {
         for (id, transition) in plan.groups.iter().rev() {
             if self.catalog.group(id).map(|group| &group.settings) != transition.new.as_ref() {
@@ -248,14 +250,16 @@ impl<'a> Draft<'a> {
         stable: Option<&App>,
         plan: &mut Plan,
     ) -> Arc<App> {
-        // Only stored definitions have versions. The parser has given the other definitions the secrets' versions of `old`.
+        // Only stored definitions have versions. The parser has given the other definitions the
+        // secrets' versions of `old`.
         let is_parsed = app.version_info.is_none();
         if is_parsed
             && let (Some(old), Some(stable)) = (old, stable)
             && old.secret_versions != stable.secret_versions
             && app.needs_restart(old)
         {
-            // Applying the stable definition again undoes an unfinished update, including its new secrets.
+            // Applying the stable definition again undoes an unfinished update, including its new
+            // secrets.
             let reverted = App { secret_versions: stable.secret_versions.clone(), ..app.clone() };
             if !reverted.needs_restart(stable) {
                 app = reverted;
@@ -282,9 +286,11 @@ impl<'a> Draft<'a> {
         app
     }
 
-    /// Sets the versions. A return to the stable configuration keeps the instances that still run it.
+    /// Sets the versions. A return to the stable configuration keeps the instances that still run
+    /// it.
     fn stamp(&self, app: App, old: Option<&App>, stable: Option<&App>) -> App {
-        // The rollback of a restart returns to the stable instances, although `old` has the same configuration.
+        // The rollback of a restart returns to the stable instances, although `old` has the same
+        // configuration.
         let order = if self.restores.contains_key(&app.id) { [stable, old] } else { [old, stable] };
         let known = order.into_iter().flatten().find(|known| !app.needs_restart(known));
         let kept = if self.restarts.contains(&app.id) { None } else { known };

@@ -6,10 +6,11 @@ use mezzo_apps_model::{Invalid, PathId};
 
 use super::{Action, ActionKind, Draft, Transition};
 
-/// Returns the length of the longest path of dependencies below each app of the draft, and rejects cycles.
+/// Returns the length of the longest path of dependencies below each app of the draft, and rejects
+/// cycles.
 ///
-/// A new cycle must contain a changed app or group, so the search only visits the dependencies of those. It keeps its
-/// own stack, because users choose the length of the paths.
+/// A new cycle must contain a changed app or group, so the search only visits the dependencies of
+/// those. It keeps its own stack, because users choose the length of the paths.
 pub(super) fn depths(draft: &Draft) -> Result<BTreeMap<PathId, usize>, Invalid> {
     let mut depths: BTreeMap<PathId, usize> = BTreeMap::new();
     let mut path = BTreeSet::new();
@@ -34,7 +35,8 @@ pub(super) fn depths(draft: &Draft) -> Result<BTreeMap<PathId, usize>, Invalid> 
     Ok(depths)
 }
 
-/// Returns the dependencies of an app and of its groups, or the apps of a group. An unknown id has no prerequisites.
+/// Returns the dependencies of an app and of its groups, or the apps of a group. An unknown id has
+/// no prerequisites.
 pub(super) fn prerequisites<'a>(draft: &'a Draft, id: &'a PathId) -> Vec<&'a PathId> {
     let Some(app) = draft.app(id) else {
         return draft.apps_within(id).map(|app| &app.id).collect();

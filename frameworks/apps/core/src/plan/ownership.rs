@@ -1,4 +1,5 @@
-//! Rules that keep an app from taking a name of another owner. An app keeps the names that it already has.
+//! Rules that keep an app from taking a name of another owner. An app keeps the names that it
+//! already has.
 
 use mezzo_apps_model::{App, Invalid, PathId};
 use mezzo_types::dns_label;

@@ -1,7 +1,8 @@
 //! Chooses the versions of secrets for the definitions of a plan.
 //!
-//! An app takes the latest versions only if the plan replaces its instances anyway. The versions therefore never change
-//! a plan's steps, and the shell can ask the masters after it has authorized the plan.
+//! An app takes the latest versions only if the plan replaces its instances anyway. The versions
+//! therefore never change a plan's steps, and the shell can ask the masters after it has authorized
+//! the plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -133,7 +134,8 @@ fn with_latest_versions(app: &App, found: &FoundSecrets) -> App {
     App { secret_versions, ..app.clone() }
 }
 
-/// Returns a warning if the app is pinned to an outdated version, or was deployed before the secret was stored.
+/// Returns a warning if the app is pinned to an outdated version, or was deployed before the secret
+/// was stored.
 fn version_warning(app: &App, source: &str, found: &FoundSecrets) -> Option<String> {
     let Ok(SecretName { name, version: None }) = source.parse() else { return None };
     let latest = found.version(app, source)?;

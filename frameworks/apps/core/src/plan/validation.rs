@@ -59,7 +59,8 @@ pub(super) fn check(draft: &Draft) -> Result<(), Invalid> {
     errors.into_result()
 }
 
-/// Apps with `requirePorts` are exempt: their ports are host ports, which apps on different agents can share.
+/// Apps with `requirePorts` are exempt: their ports are host ports, which apps on different agents
+/// can share.
 fn check_service_ports(draft: &Draft, errors: &mut Invalid) {
     let mut claimed = BTreeMap::new();
     for app in draft.apps.values().flatten().filter(|app| !app.require_ports && !app.is_pod()) {

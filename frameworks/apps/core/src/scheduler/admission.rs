@@ -1,4 +1,5 @@
-//! The limits that a plan must keep before it is stored. A plan that only removes apps always passes.
+//! The limits that a plan must keep before it is stored. A plan that only removes apps always
+//! passes.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +13,8 @@ use crate::{Error, Plan, Transition, tenant};
 const RECORD_BYTES: usize = 1024;
 
 impl Scheduler {
-    /// Checks the master's limits, the networks and the shares of service ports. This includes the definitions that a
-    /// rollback or a restart brings back, which may be older than the limits.
+    /// Checks the master's limits, the networks and the shares of service ports. This includes the
+    /// definitions that a rollback or a restart brings back, which may be older than the limits.
     pub(super) fn check_definitions(&self, plan: &Plan) -> Result<(), Error> {
         for (id, transition) in &plan.apps {
             if let Some(app) = &transition.new
@@ -34,7 +35,8 @@ impl Scheduler {
         Err(Error::TooManyDeployments(self.cx.config.deployments_max))
     }
 
-    /// Refuses a plan that could fill the store, because a scheduler that cannot write cannot replace failed instances.
+    /// Refuses a plan that could fill the store, because a scheduler that cannot write cannot
+    /// replace failed instances.
     pub(super) fn check_storage(&self, plan: &Plan) -> Result<(), Error> {
         let mut growths: BTreeMap<PathId, usize> = BTreeMap::new();
         for (id, group) in plan.groups.iter().filter(|(_, group)| group.new.is_some()) {

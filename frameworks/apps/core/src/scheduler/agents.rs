@@ -1,4 +1,5 @@
-//! The scheduler's reactions to agents that drain, shut down, fall silent, have problems, leave or return.
+//! The scheduler's reactions to agents that drain, shut down, fall silent, have problems, leave or
+//! return.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,8 +15,9 @@ use crate::timers::{ShutdownStep, Timer};
 use crate::workload::Workload;
 use crate::{InstanceId, calls};
 
-/// The steps of a machine's shutdown, with their times. The master needs 5 s to rescind the offers that a replacement
-/// needs. The agent kills the remaining tasks itself after 25 s, and the last instances must finish their requests before.
+/// The steps of a machine's shutdown, with their times. The master needs 5 s to rescind the offers
+/// that a replacement needs. The agent kills the remaining tasks itself after 25 s, and the last
+/// instances must finish their requests before.
 const SHUTDOWN_STEPS: [(ShutdownStep, Duration); 3] = [
     (ShutdownStep::Start, Duration::ZERO),
     (ShutdownStep::StopUnplaced, Duration::from_secs(7)),
@@ -54,7 +56,8 @@ impl Scheduler {
             // An explanation must not blame the last offer of an agent that makes no offers.
             self.queue.forget_agent(agent);
         }
-        // A new master does not list the tasks of a silent agent, so repeat a search that the agent has missed.
+        // A new master does not list the tasks of a silent agent, so repeat a search that the agent
+        // has missed.
         if let (Some(ended), None) = (former.suspicion, suspicion)
             && ended.silent_since_unix_ns <= self.cx.searched_at_unix_ns
         {

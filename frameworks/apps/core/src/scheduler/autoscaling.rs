@@ -12,7 +12,8 @@ use crate::{Effect, RequestLoad, Usage};
 
 /// Interval at which the routers' reports are read.
 const REQUESTS_INTERVAL: Duration = Duration::from_secs(2);
-/// Interval at which the agents are asked. It is longer, because an agent measures all its tasks each time.
+/// Interval at which the agents are asked. It is longer, because an agent measures all its tasks
+/// each time.
 const USAGE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The apps whose load is measured, by the source of the measurements.
@@ -86,7 +87,8 @@ impl Scheduler {
         }
     }
 
-    /// Returns the `instances` with which a rollback from `current` to `former` keeps the number of instances.
+    /// Returns the `instances` with which a rollback from `current` to `former` keeps the number of
+    /// instances.
     pub(super) fn instances_after_rollback(&self, current: &App, former: &App) -> u32 {
         let ends_autoscaling = current.autoscale().is_some() && former.mezzo.autoscale.is_none();
         match self.workloads.get(&current.id).and_then(Workload::autoscaled_count) {

@@ -1,4 +1,5 @@
-//! Tells the master which offers the waiting apps need, and asks whether a quota limit withholds those offers.
+//! Tells the master which offers the waiting apps need, and asks whether a quota limit withholds
+//! those offers.
 
 use mezzo_proto::v1::scheduler::Call;
 
@@ -9,8 +10,9 @@ use crate::quota::{CHECK_INTERVAL, Quotas};
 use crate::timers::Timer;
 
 impl Scheduler {
-    /// Returns a REVIVE to send before the round is stored, if a task has ended and an app needs offers. If the shell adds
-    /// the offers to the same round, one write stores both the task's end and its replacement.
+    /// Returns a REVIVE to send before the round is stored, if a task has ended and an app needs
+    /// offers. If the shell adds the offers to the same round, one write stores both the task's end
+    /// and its replacement.
     pub fn take_early_revive(&mut self) -> Option<Call> {
         // A REVIVE must follow the answers to earlier offers, because it clears their filters.
         if self.cx.ended_endpoints.is_empty() || self.cx.answers_offers() {

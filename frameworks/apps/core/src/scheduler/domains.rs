@@ -7,7 +7,8 @@ use mezzo_apps_model::api::{Domain, ForeignRoute};
 use super::Scheduler;
 
 impl Scheduler {
-    /// Sets the host names and addresses of the masters, in lower case. No app can add a route for these hosts.
+    /// Sets the host names and addresses of the masters, in lower case. No app can add a route for
+    /// these hosts.
     pub fn set_master_hosts(&mut self, hosts: BTreeSet<String>) {
         self.catalog.domains.set_masters(hosts);
     }

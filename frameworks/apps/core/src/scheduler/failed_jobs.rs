@@ -8,8 +8,9 @@ use super::Scheduler;
 use crate::{Deployment, Plan};
 
 impl Scheduler {
-    /// Returns whether all deployments that lock the apps of `plan` wait for failed jobs that `plan` changes. The repair of a
-    /// job often changes its dependents too, and should need no force.
+    /// Returns whether all deployments that lock the apps of `plan` wait for failed jobs that
+    /// `plan` changes. The repair of a job often changes its dependents too, and should need no
+    /// force.
     pub fn replaces_only_stalled_deployments(&self, plan: &Plan) -> bool {
         let mut locking = Vec::from_iter(plan.apps.keys().filter_map(|id| self.deployments.of(id)));
         locking.dedup_by_key(|deployment| deployment.plan().id);
@@ -33,8 +34,9 @@ impl Scheduler {
         ))
     }
 
-    /// Returns the unchanged definitions that must still join the deployment of `apps`: the failed jobs, which get another
-    /// run, and the apps that these jobs have held up, which thereby keep their order.
+    /// Returns the unchanged definitions that must still join the deployment of `apps`: the failed
+    /// jobs, which get another run, and the apps that these jobs have held up, which thereby keep
+    /// their order.
     pub(super) fn repeated_apps(&self, apps: &[App]) -> Vec<PathId> {
         let failed =
             BTreeSet::from_iter(apps.iter().map(|app| &app.id).filter(|id| self.has_failed(id)));

@@ -19,7 +19,8 @@ impl Scheduler {
         &self.unreadable
     }
 
-    /// Returns whether the masters were restored so recently that agents with unknown tasks may still return.
+    /// Returns whether the masters were restored so recently that agents with unknown tasks may
+    /// still return.
     pub fn is_recovering(&self, now: Now) -> bool {
         self.cx.holds.is_recovering(now.into())
     }
@@ -112,7 +113,8 @@ impl Scheduler {
         }
     }
 
-    /// Holds the apps that lack a record. Fails only if the framework's id is unreadable, because all apps depend on it.
+    /// Holds the apps that lack a record. Fails only if the framework's id is unreadable, because
+    /// all apps depend on it.
     pub(super) fn hold_unreadable(&mut self, records: Vec<Unreadable>) -> Result<(), RestoreError> {
         for record in records {
             let apps = match record.table {
@@ -141,7 +143,8 @@ impl Scheduler {
         Ok(())
     }
 
-    /// Returns the apps that the settings in a group's record apply to. The root group has only versions.
+    /// Returns the apps that the settings in a group's record apply to. The root group has only
+    /// versions.
     fn apps_of_group(&self, key: &str) -> BTreeSet<PathId> {
         let group = key.split_once(':').and_then(|(_, id)| id.parse::<PathId>().ok());
         let apps =
@@ -149,7 +152,8 @@ impl Scheduler {
         apps.map(|app| app.id.clone()).collect()
     }
 
-    /// Returns the apps whose definitions have not proven themselves, although no deployment watches them.
+    /// Returns the apps whose definitions have not proven themselves, although no deployment
+    /// watches them.
     fn apps_without_their_deployment(&self) -> BTreeSet<PathId> {
         let unfinished = self.catalog.apps(&PathId::root()).filter(|app| {
             let stable = self.workloads.get(&app.id).and_then(Workload::stable);

@@ -47,7 +47,8 @@ impl Listing {
 }
 
 impl Scheduler {
-    /// Returns whether an unknown task may be newer than the records, and must therefore keep running.
+    /// Returns whether an unknown task may be newer than the records, and must therefore keep
+    /// running.
     pub(super) fn is_stray(&self, id: &InstanceId, task: &TaskId) -> bool {
         let stored = self.workloads.instance(id).map(|instance| instance.task.incarnation);
         let stored = stored.or(self.cx.kept.get(id).map(|kept| kept.incarnation));
@@ -116,7 +117,8 @@ impl Scheduler {
         self.ask_about_unlisted_strays();
     }
 
-    /// Describes an agent. Only offers have its IP address, so that comes from a stored instance if possible.
+    /// Describes an agent. Only offers have its IP address, so that comes from a stored instance if
+    /// possible.
     fn profile_of(&self, info: v1::AgentInfo) -> Option<AgentProfile> {
         let mut profile = AgentProfile::of_info(info)?;
         let neighbours = self.cx.agents.instances(&profile.id);
@@ -157,7 +159,8 @@ impl Scheduler {
         }
     }
 
-    /// A task that the master does not list has usually ended, and its last update was lost with the backup.
+    /// A task that the master does not list has usually ended, and its last update was lost with
+    /// the backup.
     fn ask_about_unlisted_strays(&mut self) {
         let cx = &mut self.cx;
         let strays = cx.holds.iter().flat_map(|(_, hold)| hold.strays.values());

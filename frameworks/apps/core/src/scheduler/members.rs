@@ -22,7 +22,8 @@ pub(super) struct Member<'a> {
 }
 
 impl Member<'_> {
-    /// Returns the port behind each of the task's VIPs: the container's port on the cluster network, or the host port.
+    /// Returns the port behind each of the task's VIPs: the container's port on the cluster
+    /// network, or the host port.
     pub fn vip_ports(&self) -> BTreeMap<Vip, u16> {
         let Some(app) = self.app else { return BTreeMap::new() };
         let ports = app.assigned_ports(self.host_ports);
@@ -36,7 +37,8 @@ impl Member<'_> {
 }
 
 impl Scheduler {
-    /// Returns the members of an app. Among the members with one index, the first is the one that peers should use.
+    /// Returns the members of an app. Among the members with one index, the first is the one that
+    /// peers should use.
     pub(super) fn members(&self, id: &PathId) -> Vec<Member<'_>> {
         let mut instances = Vec::from_iter(self.instances(id));
         instances.retain(|instance| instance.is_routed() || instance.task.started_at.is_some());

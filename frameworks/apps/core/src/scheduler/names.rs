@@ -19,8 +19,8 @@ const PEERS_MAX: usize = 256;
 const NAMED_INDEXES_MAX: usize = 1024;
 
 impl Scheduler {
-    /// Returns the records to publish under the app's [discovery name](PathId::discovery_name). Without records, DNS
-    /// lists all running tasks of that name.
+    /// Returns the records to publish under the app's [discovery name](PathId::discovery_name).
+    /// Without records, DNS lists all running tasks of that name.
     pub fn dns_records(&self, id: &PathId) -> Option<Name> {
         // A removed app may still have tasks when another app takes its label.
         let label = dns_label(&id.discovery_name());
@@ -32,11 +32,13 @@ impl Scheduler {
             cluster_names = self.own_names(id, app, &members);
             cluster_names.extend(app.into_iter().flat_map(|app| self.vip_names(app, &members)));
         }
-        // A held app may have tasks that the core has not found yet, but it must not lose a stable address.
+        // A held app may have tasks that the core has not found yet, but it must not lose a stable
+        // address.
         if self.is_held(id) && cluster_names.is_empty() {
             return None;
         }
-        // Keep an empty name while a removed app has tasks, because DNS would otherwise list those tasks again.
+        // Keep an empty name while a removed app has tasks, because DNS would otherwise list those
+        // tasks again.
         if app.is_none() && !self.is_held(id) && self.instances(id).next().is_none() {
             return None;
         }
@@ -72,12 +74,14 @@ impl Scheduler {
         statuses
     }
 
-    /// Returns the names that follow from the id. `app` is `None` for a held app without a definition.
+    /// Returns the names that follow from the id. `app` is `None` for a held app without a
+    /// definition.
     fn own_names(&self, id: &PathId, app: Option<&App>, members: &[Member]) -> Vec<ClusterName> {
         let peers = Vec::from_iter(
             members.iter().filter(|member| member.app.is_none_or(App::joins_cluster)),
         );
-        // Old instances count too, so that an address survives a canary or a rollback of a change of the network.
+        // Old instances count too, so that an address survives a canary or a rollback of a change
+        // of the network.
         if peers.is_empty() && app.is_some_and(|app| !app.joins_cluster()) {
             return Vec::new();
         }
@@ -108,7 +112,8 @@ impl Scheduler {
         records
     }
 
-    /// Returns only the VIPs of the current definition, because another group may claim an earlier VIP.
+    /// Returns only the VIPs of the current definition, because another group may claim an earlier
+    /// VIP.
     fn vip_names(&self, app: &App, members: &[Member]) -> Vec<ClusterName> {
         let vips = app.vips().take(VIPS_MAX);
         let usable = vips.filter(|vip| self.vip_problem(app, &vip.host).is_none());

@@ -1,7 +1,7 @@
 //! The settings of the cluster network, and the rules for the definitions that use it.
 //!
-//! The rules apply only to the parts that a change adds. A stored app may be older than the network, or may mean a CNI
-//! network of the same name, and must remain changeable.
+//! The rules apply only to the parts that a change adds. A stored app may be older than the
+//! network, or may mean a CNI network of the same name, and must remain changeable.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -112,7 +112,8 @@ impl Scheduler {
         ranges.any(|range| range.contains(address))
     }
 
-    /// Only apps of the same group may share a VIP, so the users of another group cannot receive its connections.
+    /// Only apps of the same group may share a VIP, so the users of another group cannot receive
+    /// its connections.
     fn check_vip_owners(&self, plan: &Plan) -> Result<(), Invalid> {
         let mut owners = BTreeMap::new();
         for app in plan.apps.values().filter_map(|transition| transition.new.as_deref()) {

@@ -17,7 +17,8 @@ use crate::{
 };
 
 impl Scheduler {
-    /// Validates a change and returns its effects, without changing anything. [`Plan::pin_secrets`] completes the plan.
+    /// Validates a change and returns its effects, without changing anything. [`Plan::pin_secrets`]
+    /// completes the plan.
     pub fn plan(&self, now: Now, change: Change) -> Result<Plan, Error> {
         let mut draft = Draft::new(&self.catalog, &self.cx.config, now.into());
         let mut reverts = None;
@@ -60,8 +61,9 @@ impl Scheduler {
         Ok(Plan { reverts, destroys_volumes, victims, ..self.finish(draft)? })
     }
 
-    /// Stores the definitions of a plan, and starts its deployment. `force` takes its apps out of the deployments that
-    /// have locked them. The scheduler must not have changed since [`plan`](Self::plan).
+    /// Stores the definitions of a plan, and starts its deployment. `force` takes its apps out of
+    /// the deployments that have locked them. The scheduler must not have changed since
+    /// [`plan`](Self::plan).
     pub fn deploy(&mut self, now: Now, plan: Plan, force: bool) -> Result<Arc<Plan>, Error> {
         self.cx.now = now;
         let conflicts = self.conflicts(&plan);
@@ -149,7 +151,8 @@ impl Scheduler {
         Ok(())
     }
 
-    /// Lowers `instances` by one for each index, and returns the instances that are not already leaving.
+    /// Lowers `instances` by one for each index, and returns the instances that are not already
+    /// leaving.
     fn scale_down(
         &self,
         draft: &mut Draft,
@@ -216,7 +219,8 @@ impl Scheduler {
         plan
     }
 
-    /// Ends a deployment for the apps for which `leaves` is true. Its other unfinished apps continue in a new deployment.
+    /// Ends a deployment for the apps for which `leaves` is true. Its other unfinished apps
+    /// continue in a new deployment.
     pub(super) fn fail(
         &mut self,
         id: DeploymentId,
@@ -250,7 +254,8 @@ impl Scheduler {
         }
     }
 
-    /// Ends a deployment. All its apps adopt their definitions at once, and removed apps keep their remaining volumes.
+    /// Ends a deployment. All its apps adopt their definitions at once, and removed apps keep their
+    /// remaining volumes.
     fn cancel(&mut self, id: DeploymentId) -> Result<(), Error> {
         let plan = self.deployments.get(id).ok_or(Error::UnknownDeployment(id))?.plan().clone();
         self.fail(id, "a user cancelled it", None, |_| true);
@@ -264,7 +269,8 @@ impl Scheduler {
         Ok(())
     }
 
-    /// Passes a command to an app's workload. Returns `None` if no deployment has reached the app yet.
+    /// Passes a command to an app's workload. Returns `None` if no deployment has reached the app
+    /// yet.
     fn command<T>(
         &mut self,
         id: &PathId,

@@ -1,4 +1,5 @@
-//! Rollbacks of single apps, on request or after a failure. They change neither other apps nor the number of instances.
+//! Rollbacks of single apps, on request or after a failure. They change neither other apps nor the
+//! number of instances.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +11,8 @@ use crate::workload::Workload;
 use crate::{Action, ActionKind, Deployment, DeploymentId, Error, Plan, Transition};
 
 impl Scheduler {
-    /// Plans a rollback on request. Returns the running deployment that it undoes, which therefore needs no force.
+    /// Plans a rollback on request. Returns the running deployment that it undoes, which therefore
+    /// needs no force.
     pub(super) fn roll_back_app(
         &self,
         draft: &mut Draft,
@@ -82,8 +84,9 @@ impl Scheduler {
         }
     }
 
-    /// Undoes a failed release. Scaling is not undone, and an app that never worked stays, so that users can inspect it.
-    /// Fails if the stable definition has become invalid, for example because its route now belongs to another role.
+    /// Undoes a failed release. Scaling is not undone, and an app that never worked stays, so that
+    /// users can inspect it. Fails if the stable definition has become invalid, for example because
+    /// its route now belongs to another role.
     fn plan_automatic_rollback(
         &self,
         failed: &Deployment,
@@ -100,8 +103,8 @@ impl Scheduler {
         Ok(Some(Plan { reverts: Some(failed.plan().id), ..self.finish(draft)? }))
     }
 
-    /// Pauses the updates that wait in a failed deployment for the release of an app that leaves it. Such an update may
-    /// not work without that release, so a user must decide.
+    /// Pauses the updates that wait in a failed deployment for the release of an app that leaves
+    /// it. Such an update may not work without that release, so a user must decide.
     pub(super) fn pause_dependents(
         &mut self,
         failed: &Deployment,

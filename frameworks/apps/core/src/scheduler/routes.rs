@@ -13,7 +13,8 @@ impl Scheduler {
         self.catalog.decide_labels(&mut self.cx);
     }
 
-    /// Returns sentences about the ignored labels of a plan, and about the routes that routers will not serve.
+    /// Returns sentences about the ignored labels of a plan, and about the routes that routers will
+    /// not serve.
     pub(super) fn route_warnings(&self, plan: &Plan) -> Vec<String> {
         let apps = plan.new_apps();
         let mut warnings = Vec::new();

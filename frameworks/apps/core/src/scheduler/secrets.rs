@@ -9,7 +9,8 @@ use mezzo_types::SecretName;
 use super::Scheduler;
 
 impl Scheduler {
-    /// Returns the secrets of a role that apps run with, or may launch with before a user changes the apps again.
+    /// Returns the secrets of a role that apps run with, or may launch with before a user changes
+    /// the apps again.
     pub fn secret_uses(&self, role: &str) -> BTreeSet<SecretUse> {
         let mut uses = BTreeSet::new();
         for current in self.catalog.apps(&PathId::root()) {
@@ -24,7 +25,8 @@ impl Scheduler {
         uses
     }
 
-    /// Returns each configuration that an app's instances have or approach, and the target of an automatic rollback.
+    /// Returns each configuration that an app's instances have or approach, and the target of an
+    /// automatic rollback.
     fn definitions_in_effect(&self, id: &PathId) -> Vec<&App> {
         let Some(workload) = self.workloads.get(id) else { return Vec::new() };
         let running = self.instances(id).map(|instance| &instance.app);

@@ -23,7 +23,8 @@ impl Scheduler {
         &self.catalog
     }
 
-    /// Returns an app's instances that have a task, by index. A removed app has instances until its tasks have ended.
+    /// Returns an app's instances that have a task, by index. A removed app has instances until its
+    /// tasks have ended.
     pub fn instances<'a>(&'a self, app: &PathId) -> impl Iterator<Item = &'a Instance> + use<'a> {
         self.workloads
             .get(app)
@@ -51,7 +52,8 @@ impl Scheduler {
         self.workloads.instance(id).filter(|instance| !instance.is_idle() || instance.is_resident())
     }
 
-    /// Returns the instances that a drain of `agent` stops without starting them on another agent first.
+    /// Returns the instances that a drain of `agent` stops without starting them on another agent
+    /// first.
     pub fn pinned(&self, agent: &AgentId) -> Vec<api::PinnedInstance> {
         let pinned = self.cx.agents.instances(agent).into_iter().filter_map(|id| {
             let workload = self.workloads.get(&id.app)?;
@@ -120,8 +122,8 @@ impl Scheduler {
         self.cx.roles.demands.contains(id) && lacks_resources && !is_limited
     }
 
-    /// Returns the state of an app or job, without its routes. Its deployment lists no other apps, and its
-    /// explanation names only apps that `may_view` accepts.
+    /// Returns the state of an app or job, without its routes. Its deployment lists no other apps,
+    /// and its explanation names only apps that `may_view` accepts.
     pub fn status(
         &self,
         now: Now,
@@ -159,8 +161,8 @@ impl Scheduler {
         })
     }
 
-    /// Explains why an app has fewer instances than it should. Only the agents that have made offers are listed.
-    /// The summary names only apps that `may_view` accepts.
+    /// Explains why an app has fewer instances than it should. Only the agents that have made
+    /// offers are listed. The summary names only apps that `may_view` accepts.
     pub fn explain(
         &self,
         now: Now,

@@ -9,7 +9,8 @@ use crate::kept::Kept;
 use crate::workload::Workload;
 
 impl Scheduler {
-    /// Returns the volumes of the app `id`, or of the apps in the group `id`, ordered by app and index.
+    /// Returns the volumes of the app `id`, or of the apps in the group `id`, ordered by app and
+    /// index.
     pub fn volumes(&self, id: &PathId) -> Vec<Volume> {
         let mut volumes = Vec::new();
         for instance in self.workloads.within(id).flat_map(Workload::instances) {
@@ -41,7 +42,8 @@ impl Scheduler {
         Ok(())
     }
 
-    /// Refuses a request to shrink a volume. An earlier version may return, because it does not ask for that.
+    /// Refuses a request to shrink a volume. An earlier version may return, because it does not ask
+    /// for that.
     pub(super) fn check_volume_sizes(&self, app: &App) -> Result<(), Invalid> {
         let is_earlier_version = app.version != Timestamp::default();
         if is_earlier_version {

@@ -12,7 +12,8 @@ use crate::kept::Kept;
 use crate::{Goal, Instance, InstanceId, Misfit, Task};
 
 impl Workload {
-    /// Distrusts the records of a backup. Their ports may belong to other tasks by now, and their volumes may have data.
+    /// Distrusts the records of a backup. Their ports may belong to other tasks by now, and their
+    /// volumes may have data.
     pub fn distrust(&mut self, cx: &mut Context) {
         self.keep_volumes(cx);
         for id in self.instances.ids(|_| true) {
@@ -27,7 +28,8 @@ impl Workload {
         }
     }
 
-    /// Returns whether the running tasks show that the records are current. A schedule has no task that could show that.
+    /// Returns whether the running tasks show that the records are current. A schedule has no task
+    /// that could show that.
     pub fn matches_tasks(&self) -> bool {
         if self.record.removed {
             return true;
@@ -85,7 +87,8 @@ impl Workload {
         )
     }
 
-    /// Makes a stray without a [`misfit`](Self::misfit) a foreign instance, which gets requests and counts as outdated.
+    /// Makes a stray without a [`misfit`](Self::misfit) a foreign instance, which gets requests and
+    /// counts as outdated.
     pub fn add_stray(&mut self, id: &InstanceId, stray: Stray, cx: &mut Context) {
         let Stray { statuses, location: Some(Location { agent, ports, size, disks }) } = stray
         else {
@@ -129,7 +132,8 @@ impl Workload {
         (run, index)
     }
 
-    /// Describes the difference between the instances and the records, as the actions that an adoption takes.
+    /// Describes the difference between the instances and the records, as the actions that an
+    /// adoption takes.
     pub fn adoption_steps(&self) -> Vec<String> {
         if self.kind() == Kind::Job {
             let mut steps = Vec::new();
@@ -168,7 +172,8 @@ impl Workload {
                 self.record.runs.stop(&mut self.instances, cx);
             }
         } else {
-            // New instances get new ids, because an agent that returns late may still use the old ids.
+            // New instances get new ids, because an agent that returns late may still use the old
+            // ids.
             for id in self.instances.ids(|instance| instance.is_idle() && !instance.is_resident()) {
                 self.instances.forget(&id, cx);
             }
@@ -191,7 +196,8 @@ impl Workload {
             return self.instances.stop(id, Goal::Kept, cx);
         }
         for rival in rivals {
-            // The volumes of a rival from the backup were wiped before a newer instance got its index.
+            // The volumes of a rival from the backup were wiped before a newer instance got its
+            // index.
             match rival.is_idle() && !rival.is_foreign && cx.holds.may_lack(&rival.id) {
                 true => self.instances.forget(&rival.id, cx),
                 false => self.instances.stop(&rival.id, Goal::Kept, cx),
@@ -199,7 +205,8 @@ impl Workload {
         }
     }
 
-    /// Restarts the timers after a hold, and writes the records that could not be written during it.
+    /// Restarts the timers after a hold, and writes the records that could not be written during
+    /// it.
     pub fn resume(&mut self, cx: &mut Context) {
         if let Some(job) = &self.instances.target().app.mezzo.job {
             self.record.runs.skip_missed(job, cx.time());

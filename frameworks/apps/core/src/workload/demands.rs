@@ -1,6 +1,7 @@
 //! The offers that a workload waits for, in the terms of the call DEMAND.
 //!
-//! The master rescinds offers and evicts tasks for these demands, so they must follow the checks in `launch`.
+//! The master rescinds offers and evicts tasks for these demands, so they must follow the checks in
+//! `launch`.
 
 use mezzo_apps_model::App;
 use mezzo_proto::v1::scheduler;
@@ -16,7 +17,8 @@ use crate::instance::VolumeState;
 use crate::queue::Need;
 
 impl Workload {
-    /// Returns the demands of the next launches and reservations. `framework` is the id in the labels of reservations.
+    /// Returns the demands of the next launches and reservations. `framework` is the id in the
+    /// labels of reservations.
     pub fn demands(
         &self,
         need: &Need,
@@ -28,8 +30,8 @@ impl Workload {
         if self.wants_any_agent(need, rejections, cx) {
             demands.extend(self.demands_on_any_agent(&need.app, false, rejections, cx));
         } else if self.kind() == Kind::PerAgent && self.bans(cx).is_empty() {
-            // The scheduler knows only the agents that it was offered. Another agent may be full, or on offer to an idle
-            // framework.
+            // The scheduler knows only the agents that it was offered. Another agent may be full,
+            // or on offer to an idle framework.
             demands.extend(self.demands_on_any_agent(&need.app, true, rejections, cx));
         }
         if self.seeks_move() {
@@ -53,7 +55,8 @@ impl Workload {
         demands
     }
 
-    /// Asks for the agents to which a rebalancing could move an instance, which may be on offer to an idle framework.
+    /// Asks for the agents to which a rebalancing could move an instance, which may be on offer to
+    /// an idle framework.
     fn demand_for_move(&self, app: &App) -> Option<scheduler::Demand> {
         let placement = self.instances.placement(app);
         let most = placement.agents().map(|agent| placement.instances_on(agent)).max()?;
@@ -93,7 +96,8 @@ impl Workload {
         })
     }
 
-    /// Returns no demand if `only_if_exact` is set and the demand would also describe agents that the app refuses.
+    /// Returns no demand if `only_if_exact` is set and the demand would also describe agents that
+    /// the app refuses.
     fn demands_on_any_agent(
         &self,
         app: &App,
@@ -124,7 +128,8 @@ impl Workload {
         // A suspicion may be wrong, so a spare is not worth an eviction.
         let (_, launches) = self.capacity().launches(&self.instances);
         let only_spares = (1..=self.instances.count(Mark::NeedsSpare)).contains(&launches);
-        // Only offers show the volume drivers, so the master could evict tasks on an agent that lacks them.
+        // Only offers show the volume drivers, so the master could evict tasks on an agent that
+        // lacks them.
         let preempt = cx.config.preempt && !only_spares && app.plugin_volumes().is_empty();
 
         // An agent on which starts fail is still worth a try, but not an eviction.
@@ -159,7 +164,8 @@ impl Workload {
     }
 }
 
-/// Returns whether an instance's volumes may be missing from its agent, which no eviction can change.
+/// Returns whether an instance's volumes may be missing from its agent, which no eviction can
+/// change.
 fn may_lack_volumes(instance: &Instance, rejections: &Rejections) -> bool {
     let was_not_offered = rejections.iter().any(|(agent, rejection)| {
         *agent == instance.agent.id && rejection.mismatches == [Mismatch::Reservation]

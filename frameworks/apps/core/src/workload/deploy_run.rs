@@ -7,7 +7,8 @@ use super::Workload;
 use crate::context::Context;
 
 impl Workload {
-    /// Starts the run of `app`, unless its configuration is in effect or has succeeded. Call it before `app` takes effect.
+    /// Starts the run of `app`, unless its configuration is in effect or has succeeded. Call it
+    /// before `app` takes effect.
     pub(super) fn start_deploy_run(&mut self, app: &App, is_new: bool, cx: &mut Context) {
         if !is_new && app.config_version() == self.app().config_version() {
             return;
@@ -20,7 +21,8 @@ impl Workload {
         }
     }
 
-    /// Returns whether the target is a job with `runOnDeploy` whose configuration has not succeeded yet.
+    /// Returns whether the target is a job with `runOnDeploy` whose configuration has not succeeded
+    /// yet.
     pub(super) fn lacks_deploy_run(&self) -> bool {
         self.app().mezzo.runs_on_deploy() && !self.is_proven()
     }

@@ -9,7 +9,8 @@ use crate::timers::ShutdownStep;
 use crate::{Goal, Instance, InstanceId};
 
 impl Workload {
-    /// Starts to move an instance to another agent. Returns false if the instance has no task or cannot move.
+    /// Starts to move an instance to another agent. Returns false if the instance has no task or
+    /// cannot move.
     pub fn evacuate(&mut self, id: &InstanceId, cx: &mut Context) -> bool {
         self.agent_lost(id, cx);
         let has_task = self.instances.get(id).is_some_and(|instance| !instance.is_idle());

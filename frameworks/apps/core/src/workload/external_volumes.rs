@@ -1,7 +1,8 @@
 //! Apps with external volumes. Two rules keep a volume from getting a second writer:
 //!
 //! 1. Each launch checks the [`Writers`](crate::writers::Writers) of all apps.
-//! 2. A sole writer is never given up. Its instance stays until the master reports the end of its task.
+//! 2. A sole writer is never given up. Its instance stays until the master reports the end of its
+//!    task.
 
 use mezzo_apps_model::App;
 use mezzo_toolkit::Mismatch;

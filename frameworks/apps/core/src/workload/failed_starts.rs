@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use mezzo_types::{AgentId, Now};
 
-/// Number of failed starts from which an agent is avoided. A single failure says little about the agent.
+/// Number of failed starts from which an agent is avoided. A single failure says little about the
+/// agent.
 const AVOIDED_FROM: u32 = 2;
 /// Time after an agent's last failed start from which the agent gets its share of instances again.
 const MEMORY: Duration = Duration::from_secs(600);

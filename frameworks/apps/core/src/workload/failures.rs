@@ -90,8 +90,8 @@ impl Failures {
         });
     }
 
-    /// Delays the next launches. The tasks that existed at the last increase probably share its cause, so only the failure
-    /// of a retry increases the delay again.
+    /// Delays the next launches. The tasks that existed at the last increase probably share its
+    /// cause, so only the failure of a retry increases the delay again.
     pub fn increase_delay(&mut self, app: &App, task: &Task, now: Now) {
         let time = Timestamp::from(now);
         // The upper bound keeps the delay working if the clock is set back.

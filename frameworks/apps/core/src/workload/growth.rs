@@ -3,8 +3,8 @@
 //! 1. While the old task runs, the instance reserves the additional resources on its agent.
 //! 2. When an offer confirms the reservation, the rolling update may stop the task.
 //! 3. The launch enlarges the volumes.
-//! 4. When the new configuration works, the instance gives up the resources that it no longer needs. Until then, they
-//!    keep room for a rollback.
+//! 4. When the new configuration works, the instance gives up the resources that it no longer
+//!    needs. Until then, they keep room for a rollback.
 
 use std::collections::BTreeMap;
 

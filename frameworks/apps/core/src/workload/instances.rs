@@ -1,5 +1,5 @@
-//! The life cycle of instances. Every change passes through this module, which stores it, publishes it, and sets the
-//! timer of the instance's phase.
+//! The life cycle of instances. Every change passes through this module, which stores it, publishes
+//! it, and sets the timer of the instance's phase.
 
 use std::ops::Deref;
 use std::time::Duration;
@@ -17,9 +17,11 @@ use crate::kept::Kept;
 use crate::timers::Timer;
 use crate::{Event, Goal, Instance, InstanceId, calls};
 
-/// Interval at which the master is asked about a task that does not run yet, in case its ACCEPT was lost.
+/// Interval at which the master is asked about a task that does not run yet, in case its ACCEPT was
+/// lost.
 const LAUNCH_CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// Time to wait for volumes that may never have been created; Marathon's `--task_reservation_timeout`.
+/// Time to wait for volumes that may never have been created; Marathon's
+/// `--task_reservation_timeout`.
 const RESERVATION_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The instances of one app. They can be read as [`Slots`].
@@ -90,7 +92,8 @@ impl Instances {
         let mut new = old.clone();
         change(&mut new);
         new.task.available &= new.is_routed();
-        // TASK_STARTING is not worth a write, which would delay its acknowledgement and thus TASK_RUNNING.
+        // TASK_STARTING is not worth a write, which would delay its acknowledgement and thus
+        // TASK_RUNNING.
         let is_staging = (old.phase(), new.phase()) == (Phase::Staging, Phase::Staging)
             && old.task.live_containers().count() == new.task.live_containers().count();
         let settings = |instance: &Instance| {
@@ -107,7 +110,8 @@ impl Instances {
                 instance.is_idle(),
                 instance.task.stopping,
                 instance.task.health.healthy,
-                // Peers find an instance before it is ready, and a pod through one of its live containers.
+                // Peers find an instance before it is ready, and a pod through one of its live
+                // containers.
                 instance.app.joins_cluster() && instance.task.started_at.is_some(),
                 instance.task.live_containers().count(),
             )
@@ -178,7 +182,8 @@ impl Instances {
         if instance.task.stopping && instance.may_be_given_up() {
             return self.expunge(id, cx);
         }
-        // The agent ends the rest of a pod by itself, unless only the master has given up on the container.
+        // The agent ends the rest of a pod by itself, unless only the master has given up on the
+        // container.
         if instance.task.has_lost_container() && !cx.holds.contains(&id.app) {
             let running = instance
                 .task
@@ -197,7 +202,8 @@ impl Instances {
         Some(ended)
     }
 
-    /// Takes an instance out of routing, and kills its task after the drain time. A goal is never made weaker.
+    /// Takes an instance out of routing, and kills its task after the drain time. A goal is never
+    /// made weaker.
     pub fn stop(&mut self, id: &InstanceId, goal: Goal, cx: &mut Context) {
         let stopped = self.edit(id, cx, |instance| {
             let has_nothing_to_keep = goal != Goal::Running && !instance.is_resident();
@@ -212,7 +218,8 @@ impl Instances {
         }
     }
 
-    /// Stops waiting for an unreachable task. If the task returns, it is killed like any unknown task.
+    /// Stops waiting for an unreachable task. If the task returns, it is killed like any unknown
+    /// task.
     pub fn expunge(&mut self, id: &InstanceId, cx: &mut Context) -> Option<Instance> {
         let expunged = self.edit(id, cx, |instance| {
             instance.task.state = TaskState::TaskUnknown;
@@ -265,7 +272,8 @@ impl Instances {
         }
     }
 
-    /// Distrusts the state of all tasks after a change of the subscription, and asks the master about them.
+    /// Distrusts the state of all tasks after a change of the subscription, and asks the master
+    /// about them.
     pub fn reconcile(&mut self, cx: &mut Context) {
         let is_per_agent = self.target().kind == Kind::PerAgent;
         for id in self.ids(|_| true) {

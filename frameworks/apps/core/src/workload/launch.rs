@@ -84,8 +84,9 @@ impl Workload {
         }
     }
 
-    /// Launches each needed instance on the least crowded offer that fits, and avoids the agents where starts fail.
-    /// Among equally crowded agents, the agent with the fewest instances of all apps wins, and then the largest offer.
+    /// Launches each needed instance on the least crowded offer that fits, and avoids the agents
+    /// where starts fail. Among equally crowded agents, the agent with the fewest instances of all
+    /// apps wins, and then the largest offer.
     pub fn launch(
         &mut self,
         need: &Need,
@@ -230,7 +231,8 @@ impl Workload {
         Ok(())
     }
 
-    /// Returns the definition for an instance with volumes whose task has ended before its agent had room for `app`.
+    /// Returns the definition for an instance with volumes whose task has ended before its agent
+    /// had room for `app`.
     pub(super) fn smaller_version(&self, instance: &Instance, app: &App) -> Option<Arc<App>> {
         let stable = self.stable().filter(|stable| stable.config_version() != app.config_version());
         // An instance that was stopped for `app` would be stopped again at once.
@@ -239,7 +241,8 @@ impl Workload {
         stable.filter(|stable| is_waiting && stable.check_expansion().is_ok()).cloned()
     }
 
-    /// Checks that an instance that is not bound to the offer's agent may start there. `demands` states the same rules.
+    /// Checks that an instance that is not bound to the offer's agent may start there. `demands`
+    /// states the same rules.
     fn check_agent(
         &self,
         attempt: &Attempt,
@@ -272,7 +275,8 @@ impl Workload {
         mismatches
     }
 
-    /// Returns whether a working instance may move to the offer's agent, given room and a place within its constraints.
+    /// Returns whether a working instance may move to the offer's agent, given room and a place
+    /// within its constraints.
     pub(super) fn accepts_move(&self, attempt: &Attempt, offer: &Offer, cx: &Context) -> bool {
         let agent = &offer.agent().id;
         !offer.is_full()

@@ -1,10 +1,11 @@
 //! Instances that already run on an agent with a problem.
 //!
-//! An instance that is bound to its agent has no other place to go, so it starts again whenever the agent accepts the
-//! launch: on a broken network, and with volumes also on a full disk.
+//! An instance that is bound to its agent has no other place to go, so it starts again whenever the
+//! agent accepts the launch: on a broken network, and with volumes also on a full disk.
 //!
-//! An update that stops an instance first counts on that instance's room for the replacement. If the problem keeps the
-//! replacement away, the update leaves the instance running. Otherwise even the rollback could not start.
+//! An update that stops an instance first counts on that instance's room for the replacement. If
+//! the problem keeps the replacement away, the update leaves the instance running. Otherwise even
+//! the rollback could not start.
 
 use mezzo_toolkit::Mismatch;
 use mezzo_types::NetworkMode;
@@ -15,7 +16,8 @@ use super::target::{Kind, Mark, active};
 use crate::Instance;
 use crate::context::Context;
 
-/// Returns the problem for which an instance, or its replacement, cannot start on the instance's agent.
+/// Returns the problem for which an instance, or its replacement, cannot start on the instance's
+/// agent.
 pub(super) fn restart_obstacle(
     slots: &Slots,
     instance: &Instance,
@@ -33,7 +35,8 @@ pub(super) fn restart_obstacle(
 }
 
 impl Workload {
-    /// Describes the first instance whose update waits for the repair of its agent, unless other instances are starting.
+    /// Describes the first instance whose update waits for the repair of its agent, unless other
+    /// instances are starting.
     pub fn postponed_update_phrase(&self, cx: &Context) -> Option<String> {
         if self.instances.count(Mark::Current) > self.instances.count(Mark::Done) {
             return None;

@@ -1,7 +1,8 @@
 //! A workload whose role is at its quota limit.
 //!
-//! An update keeps to its strategy and waits, because a rollback costs nothing. A drain ends with the kill of all
-//! remaining instances, so the workload stops one instance at a time to make room for that instance's replacement.
+//! An update keeps to its strategy and waits, because a rollback costs nothing. A drain ends with
+//! the kill of all remaining instances, so the workload stops one instance at a time to make room
+//! for that instance's replacement.
 
 use mezzo_toolkit::{AcceptedResources, Demand, Rejections};
 use mezzo_types::{Now, Quantities};
@@ -32,8 +33,8 @@ pub(super) struct LimitedDrain {
 }
 
 impl Workload {
-    /// Compares the next launch with the limits, and stops an instance if a drain needs the room. Returns true if the
-    /// workload must be examined again.
+    /// Compares the next launch with the limits, and stops an instance if a drain needs the room.
+    /// Returns true if the workload must be examined again.
     pub fn check_quotas(
         &mut self,
         need: &Need,

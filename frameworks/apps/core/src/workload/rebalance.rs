@@ -1,7 +1,8 @@
 //! Spreads an app's instances again, one move at a time.
 //!
-//! A move begins only with an offer that fits, and then follows the rules of a drain. Each move goes from the most
-//! crowded agent to the least crowded agent, and only if that makes the distribution more even.
+//! A move begins only with an offer that fits, and then follows the rules of a drain. Each move
+//! goes from the most crowded agent to the least crowded agent, and only if that makes the
+//! distribution more even.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -19,7 +20,8 @@ use crate::offer::Offer;
 use crate::timers::AppTimer;
 use crate::{Immovable, Instance, InstanceId};
 
-/// Time without a useful offer after which the rebalancing ends. The master offers free resources within milliseconds.
+/// Time without a useful offer after which the rebalancing ends. The master offers free resources
+/// within milliseconds.
 const OFFER_WAIT: Duration = Duration::from_secs(3);
 /// Time for a move of an app that has no `progressDeadline`.
 const DEFAULT_DEADLINE: Duration = Duration::from_secs(600);
@@ -93,7 +95,8 @@ impl Workload {
         self.rebalancing().is_some() && self.current_move().is_none() && self.is_settled()
     }
 
-    /// Returns whether an instance has stopped on `agent` in order to move. Its room there is often offered first.
+    /// Returns whether an instance has stopped on `agent` in order to move. Its room there is often
+    /// offered first.
     pub(super) fn is_vacating(&self, agent: &AgentId) -> bool {
         self.current_move().is_some_and(|current| {
             current.agent == agent.as_str()
@@ -205,7 +208,8 @@ impl Workload {
             }
         }
         let Some(moved) = self.rebalancing().map(|rebalance| rebalance.moved) else { return };
-        // Even the worst distribution lets one instance stay. Further moves would only follow agents that come and go.
+        // Even the worst distribution lets one instance stay. Further moves would only follow
+        // agents that come and go.
         if self.seeks_move() && moved + 1 >= self.desired() {
             return self.end_rebalance(None, cx);
         }
@@ -232,7 +236,8 @@ impl Workload {
         self.end_rebalance(problem, cx);
     }
 
-    /// Ends a running rebalancing. An instance that has not begun to stop stays, and its replacement stops instead.
+    /// Ends a running rebalancing. An instance that has not begun to stop stays, and its
+    /// replacement stops instead.
     pub(super) fn end_rebalance(&mut self, problem: Option<&str>, cx: &mut Context) {
         if let Some(Instance { id, agent, .. }) = self.moving_instance()
             && !cx.is_evacuating(&agent.id)

@@ -70,13 +70,15 @@ impl Workload {
         }
     }
 
-    /// Returns the number of instances that users expect. An app with one instance per agent still misses its lost agents.
+    /// Returns the number of instances that users expect. An app with one instance per agent still
+    /// misses its lost agents.
     pub fn expected(&self) -> u32 {
         let lost = if self.kind() == Kind::PerAgent { self.instances.count(Mark::Lost) } else { 0 };
         self.desired() + lost
     }
 
-    /// Returns the state of the app's deployment, and its reason, if the deployment waits for a user.
+    /// Returns the state of the app's deployment, and its reason, if the deployment waits for a
+    /// user.
     pub fn paused_state(&self) -> Option<(DeploymentState, Option<String>)> {
         match &self.record.pause {
             Some(Pause::Failure(reason)) => Some((DeploymentState::Paused, Some(reason.clone()))),
@@ -95,7 +97,8 @@ impl Workload {
         if settings.job.is_some() {
             return self.failed_deploy_run();
         }
-        // An instance that never becomes healthy takes a whole grace period to fail, so a small app gets no second round.
+        // An instance that never becomes healthy takes a whole grace period to fail, so a small app
+        // gets no second round.
         let canaries = settings.canary.filter(|count| *count > 0).unwrap_or(u32::MAX);
         let round = self.desired().min(canaries);
         let is_round_lost = (1..=self.record.failures.never_healthy()).contains(&round);
@@ -137,7 +140,8 @@ impl Workload {
             return Some(format!("gave up after {failures}{failure}"));
         }
         let is_delayed = !self.delay(now).is_zero();
-        // Once a drain has stopped an instance, other reasons can keep the replacement from starting.
+        // Once a drain has stopped an instance, other reasons can keep the replacement from
+        // starting.
         let has_all_tasks = self.instances.counts().tasks >= self.instances.count(Mark::Member);
         if !is_delayed
             && has_all_tasks
@@ -169,7 +173,8 @@ impl Workload {
         Some(format!("{instances} cannot start: {summary}{home}"))
     }
 
-    /// Describes the instances in one sentence. An `obstacle` replaces their numbers, unless instances are unknown.
+    /// Describes the instances in one sentence. An `obstacle` replaces their numbers, unless
+    /// instances are unknown.
     pub fn summary(&self, now: Now, obstacle: Option<String>) -> String {
         let obstacle = obstacle.or_else(|| self.no_offers_phrase(now));
         let numbers = self.numbers_phrase();

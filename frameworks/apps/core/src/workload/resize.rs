@@ -1,7 +1,9 @@
-//! `resizeInPlace`. The rolling update pauses while the outdated tasks are resized. A resized task counts as a task of the
-//! new definition, and the update then replaces the other tasks as usual. A refusal therefore needs no handling.
+//! `resizeInPlace`. The rolling update pauses while the outdated tasks are resized. A resized task
+//! counts as a task of the new definition, and the update then replaces the other tasks as usual. A
+//! refusal therefore needs no handling.
 //!
-//! Less memory or CPU can break a task. Tasks therefore shrink in steps, and each step must last for `minHealthyTime`.
+//! Less memory or CPU can break a task. Tasks therefore shrink in steps, and each step must last
+//! for `minHealthyTime`.
 
 use std::time::Duration;
 
@@ -19,7 +21,8 @@ use crate::{Instance, InstanceId, calls};
 /// Time after which the tasks that still have their old size are replaced.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The attempt to resize the tasks of one update. It is not stored, because a new scheduler can simply repeat it.
+/// The attempt to resize the tasks of one update. It is not stored, because a new scheduler can
+/// simply repeat it.
 #[derive(Default)]
 pub(super) struct Attempt {
     /// The instances of the current step that may not have reported their new size yet.
@@ -64,7 +67,8 @@ impl Attempt {
     }
 }
 
-/// Returns the number of instances that the upgrade strategy allows to be unhealthy, but at least 1.
+/// Returns the number of instances that the upgrade strategy allows to be unhealthy, but at
+/// least 1.
 fn shrink_step(app: &App, count: u32) -> usize {
     let share = 1.0 - app.upgrade_strategy.minimum_health_capacity;
     ((f64::from(count) * share) as usize).max(1)

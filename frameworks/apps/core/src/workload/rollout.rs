@@ -1,5 +1,5 @@
-//! Scaling and rolling updates. The decisions depend only on the current instances, so a rollback, a forced update and
-//! a failover need no rules of their own.
+//! Scaling and rolling updates. The decisions depend only on the current instances, so a rollback,
+//! a forced update and a failover need no rules of their own.
 
 use std::sync::Arc;
 
@@ -38,7 +38,8 @@ impl Capacity {
         } else {
             max_tasks = max_tasks.max(min_healthy.saturating_add(1));
         }
-        // Outside an update, an instance that leaves its agent waits for its replacement if the strategy has room.
+        // Outside an update, an instance that leaves its agent waits for its replacement if the
+        // strategy has room.
         if max_tasks > desired && (slots.count(Mark::Stale) == 0 || target.fallback.is_some()) {
             min_healthy = desired;
         }
@@ -70,7 +71,8 @@ impl Capacity {
         let is_scaling_down = slots.count(Mark::Member) > self.desired;
         let tasks = slots.counts().tasks;
         let mut room = if is_scaling_down { 0 } else { self.max_tasks.saturating_sub(tasks) };
-        // Requests wait for an app that wakes up, so only a singleton waits for the end of its last tasks.
+        // Requests wait for an app that wakes up, so only a singleton waits for the end of its last
+        // tasks.
         if target.app.may_sleep() && slots.count(Mark::Member) == 0 && tasks > 0 {
             room = if target.app.is_singleton() { 0 } else { room.max(1) };
         }

@@ -12,7 +12,8 @@ use super::slots::SlotKey;
 use crate::Goal;
 use crate::context::Context;
 
-/// Maximum number of active runs. Runs that last longer than their schedule's period would otherwise accumulate.
+/// Maximum number of active runs. Runs that last longer than their schedule's period would
+/// otherwise accumulate.
 const ACTIVE_MAX: usize = 32;
 /// Number of ended runs that are kept.
 const ENDED_MAX: usize = 20;

@@ -46,7 +46,8 @@ impl StopOrder {
         }
     }
 
-    /// Returns whether the instance's task has ended by itself, with a version that is known to work.
+    /// Returns whether the instance's task has ended by itself, with a version that is known to
+    /// work.
     pub fn has_crashed(self, instance: &Instance) -> bool {
         instance.is_idle() && !instance.task.stopping && !self.is_unproven(instance)
     }
@@ -196,7 +197,8 @@ pub(crate) fn volumes_to_reclaim<'a>(
     candidates.into_iter().take(count as usize).filter_map(|(_, volumes)| volumes).collect()
 }
 
-/// Yields the instances by health, and then always from the most crowded group and agent. Ties keep their order.
+/// Yields the instances by health, and then always from the most crowded group and agent. Ties keep
+/// their order.
 fn balanced<'a>(
     instances: Vec<&'a Instance>,
     groups: &[Constraint],

@@ -1,5 +1,6 @@
-//! The number of instances of an autoscaled app. It belongs to the workload's record and not to the definition, so a
-//! decision is neither a version nor a deployment, and neither `apply` nor a rollback undoes it.
+//! The number of instances of an autoscaled app. It belongs to the workload's record and not to the
+//! definition, so a decision is neither a version nor a deployment, and neither `apply` nor a
+//! rollback undoes it.
 
 use mezzo_apps_model::api::{AutoscaleStatus, ScalingDecision};
 use mezzo_apps_model::{App, Autoscale};
@@ -88,7 +89,8 @@ impl Workload {
         }
     }
 
-    /// Returns the number of instances after a hold. Tasks that the records lack come from later decisions.
+    /// Returns the number of instances after a hold. Tasks that the records lack come from later
+    /// decisions.
     pub(super) fn count_after_adoption(&self) -> u32 {
         let found = self.instances.count(Mark::Member);
         match self.app().autoscale() {
@@ -120,7 +122,8 @@ impl Workload {
             self.autoscaler = Autoscaler::default();
             return false;
         }
-        // Sleep would complete a deployment whose instances do not start, or keep a slow app from ever answering.
+        // Sleep would complete a deployment whose instances do not start, or keep a slow app from
+        // ever answering.
         if self.watch.is_some() || self.is_waking_up() {
             self.autoscaler.restart_idle_time();
         }
@@ -157,7 +160,8 @@ impl Workload {
         reasons.into_iter().find_map(|(applies, reason)| applies.then_some(reason))
     }
 
-    /// Returns whether no instance is ready yet, and a first attempt to start an instance is under way.
+    /// Returns whether no instance is ready yet, and a first attempt to start an instance is under
+    /// way.
     fn is_waking_up(&self) -> bool {
         let mut starting = self
             .instances()
@@ -169,8 +173,8 @@ impl Workload {
         !self.is_proven() || self.record.pause.is_some() || self.instances.count(Mark::Stale) > 0
     }
 
-    /// Returns whether an autoscaled app runs within its bounds. A deployment does not wait for further instances, which
-    /// an overloaded app may never have all at once.
+    /// Returns whether an autoscaled app runs within its bounds. A deployment does not wait for
+    /// further instances, which an overloaded app may never have all at once.
     pub(super) fn is_within_bounds(&self) -> bool {
         let Some(settings) = self.awake_autoscale() else { return false };
         let counts = self.instances.counts();

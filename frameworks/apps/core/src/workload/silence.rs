@@ -20,7 +20,8 @@ impl Workload {
         agents_of(self.unknown())
     }
 
-    /// Returns a phrase such as "1 unknown: node7 has not answered for 4 s". It includes the unreachable instances.
+    /// Returns a phrase such as "1 unknown: node7 has not answered for 4 s". It includes the
+    /// unreachable instances.
     pub(super) fn silence_phrase(&self, now: Now) -> Option<String> {
         let silent =
             || self.unknown().chain(self.instances().filter(|instance| instance.is_unreachable()));
@@ -32,7 +33,8 @@ impl Workload {
         (count > 0).then(|| format!("{count} unknown: {}", agents.join(", ")))
     }
 
-    /// Describes an unreachable instance that is not replaced, because it may still write to an external volume.
+    /// Describes an unreachable instance that is not replaced, because it may still write to an
+    /// external volume.
     pub(super) fn unreachable_writer_phrase(&self) -> Option<String> {
         let is_awaited =
             |instance: &&Instance| instance.is_unreachable() && !instance.may_be_given_up();

@@ -1,4 +1,5 @@
-//! The instances of an app by index. A change examines one slot, regardless of the number of instances.
+//! The instances of an app by index. A change examines one slot, regardless of the number of
+//! instances.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -25,7 +26,8 @@ pub(super) struct Counts {
     pub healthy: u32,
     /// Instances that would count toward the minimum health again if they recovered.
     pub recovering: u32,
-    /// Instances whose state may be out of date. Suspect instances are left out, because no decision relies on them.
+    /// Instances whose state may be out of date. Suspect instances are left out, because no
+    /// decision relies on them.
     pub unconfirmed: u32,
 }
 
@@ -39,8 +41,8 @@ pub(super) struct Slots {
     current: Placement,
     /// The instances of earlier configurations, under the constraints of the fallback.
     earlier: Placement,
-    /// The instances that count toward `UNIQUE` and `MAX_PER`, including those that are stopping. As in Marathon, a
-    /// replacement may start beside an instance of an earlier configuration.
+    /// The instances that count toward `UNIQUE` and `MAX_PER`, including those that are stopping.
+    /// As in Marathon, a replacement may start beside an instance of an earlier configuration.
     occupancy: Placement,
     /// All lower indexes are members.
     free_from: u32,

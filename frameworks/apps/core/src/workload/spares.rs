@@ -1,7 +1,7 @@
 //! Spares. A spare runs in the slot of an instance whose agent is suspect, which is its *original*.
 //!
-//! Suspicion may be wrong, so it never stops the original. The spare takes the slot if the original ends or is given up,
-//! and stops once the original has been ready again for [`PROBATION`].
+//! Suspicion may be wrong, so it never stops the original. The spare takes the slot if the original
+//! ends or is given up, and stops once the original has been ready again for [`PROBATION`].
 
 use std::time::Duration;
 
@@ -16,11 +16,12 @@ use crate::instance::Phase;
 use crate::timers::Timer;
 use crate::{Goal, Instance, InstanceId};
 
-/// Time for which an original must be ready before its spare stops. An agent that comes and goes then causes one spare,
-/// and not one spare each time.
+/// Time for which an original must be ready before its spare stops. An agent that comes and goes
+/// then causes one spare, and not one spare each time.
 const PROBATION: Duration = Duration::from_secs(30);
 
-/// Returns the instances that `spare` stands in for. An instance that must go anyway has a replacement instead.
+/// Returns the instances that `spare` stands in for. An instance that must go anyway has a
+/// replacement instead.
 fn originals<'a>(spare: &Instance, slot: &'a [Instance]) -> impl Iterator<Item = &'a Instance> {
     active(slot).filter(|other| {
         let stays = !other.evacuating && !other.is_foreign;
@@ -35,7 +36,8 @@ pub(super) fn is_redundant(instance: &Instance, slot: &[Instance]) -> bool {
 }
 
 impl Instances {
-    /// Lets a spare without an original take the slot, and times the probation of an original that has returned.
+    /// Lets a spare without an original take the slot, and times the probation of an original that
+    /// has returned.
     pub fn review_spares(&mut self, key: SlotKey, cx: &mut Context) {
         let slot = self.slot(key);
         let spares = || active(slot).filter(|instance| instance.is_spare);
@@ -78,7 +80,8 @@ impl Workload {
         }
     }
 
-    /// Returns the reason why unknown instances neither have a spare nor wait for the launch of a spare.
+    /// Returns the reason why unknown instances neither have a spare nor wait for the launch of a
+    /// spare.
     pub(super) fn no_spare_phrase(&self) -> Option<String> {
         let is_alone = |instance: &&Instance| {
             self.instances.slot(instance.slot()).iter().all(|other| other.phase() <= Phase::Suspect)

@@ -9,7 +9,8 @@ use super::Workload;
 use super::target::{Kind, Mark};
 use crate::context::Context;
 
-/// Number of earlier configurations that are remembered. Their versions stay stored, however often the app changes.
+/// Number of earlier configurations that are remembered. Their versions stay stored, however often
+/// the app changes.
 const EARLIER_MAX: usize = 5;
 
 impl Workload {
@@ -23,7 +24,8 @@ impl Workload {
         self.record.earlier.last().copied()
     }
 
-    /// Returns whether the target's tasks are those of the stable definition, as after scaling or a rollback.
+    /// Returns whether the target's tasks are those of the stable definition, as after scaling or a
+    /// rollback.
     pub fn is_proven(&self) -> bool {
         self.has_proven(self.app())
     }
@@ -61,8 +63,9 @@ impl Workload {
         self.save(cx);
     }
 
-    /// A release works when it has replaced the instances of the stable definition. Further instances are a matter of
-    /// scaling, which is never undone. A definition without instances proves nothing.
+    /// A release works when it has replaced the instances of the stable definition. Further
+    /// instances are a matter of scaling, which is never undone. A definition without instances
+    /// proves nothing.
     fn has_worked(&self) -> bool {
         if self.lacks_deploy_run() {
             return self.runs().last().is_some_and(|run| run.state == RunState::Succeeded);

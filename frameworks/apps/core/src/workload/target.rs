@@ -13,7 +13,8 @@ use crate::{Goal, Instance};
 /// The way in which an app gets its instances.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// The instances can run anywhere. Only this kind starts a replacement before the old task has ended.
+    /// The instances can run anywhere. Only this kind starts a replacement before the old task has
+    /// ended.
     Movable,
     /// Each instance stays with its volumes.
     Resident,
@@ -37,7 +38,8 @@ pub(super) enum Mark {
     NeedsSpare,
     /// The slot has a healthy spare beside its original, and the two count as one instance.
     Doubled,
-    /// The slot has only a [retained](Instance::is_retained) instance, beside which no replacement can start.
+    /// The slot has only a [retained](Instance::is_retained) instance, beside which no replacement
+    /// can start.
     Lost,
     /// The slot needs a launch, because its task must leave its agent.
     Leaving,
@@ -51,11 +53,13 @@ pub(super) enum Mark {
     Stale,
     /// The outdated task stays until its agent has reserved the additional resources of the target.
     NeedsRoom,
-    /// The slot has an available task of the target's configuration, and its reservation may be too large.
+    /// The slot has an available task of the target's configuration, and its reservation may be too
+    /// large.
     Surplus,
     /// The slot has a task that must go, and that is not ready or is a second spare.
     Useless,
-    /// The slot has a task that must go and [may recover](Instance::may_recover), but no available replacement.
+    /// The slot has a task that must go and [may recover](Instance::may_recover), but no available
+    /// replacement.
     Recovering,
     /// The slot has a ready task whose replacement is available.
     Superseded,
@@ -81,8 +85,8 @@ pub(super) struct Target {
     /// The app's `instances`, or the number that autoscaling has chosen.
     pub count: u32,
     pub kind: Kind,
-    /// Set while an update waits for its promotion or for resizes. Outdated instances then stay, and this definition replaces the
-    /// instances that fail.
+    /// Set while an update waits for its promotion or for resizes. Outdated instances then stay,
+    /// and this definition replaces the instances that fail.
     pub fallback: Option<Arc<App>>,
     /// `Ok` if the instances on suspect agents get spares.
     pub spares: Result<(), NoSpares>,
@@ -105,7 +109,8 @@ impl Target {
         matches!(self.kind, Kind::Resident | Kind::PerAgent)
     }
 
-    /// Returns whether `app` has the target's configuration. The tasks of a job finish as they were started.
+    /// Returns whether `app` has the target's configuration. The tasks of a job finish as they were
+    /// started.
     pub fn matches(&self, app: &App) -> bool {
         self.kind == Kind::Job || app.config_version() == self.app.config_version()
     }
@@ -115,7 +120,8 @@ impl Target {
         self.matches(&instance.app) && !instance.is_foreign
     }
 
-    /// Returns whether an instance counts toward the maximum capacity. A suspect instance leaves room for its spare.
+    /// Returns whether an instance counts toward the maximum capacity. A suspect instance leaves
+    /// room for its spare.
     pub fn counts_as_task(&self, instance: &Instance) -> bool {
         instance.phase() > Phase::Inactive && !self.may_have_spare(instance)
     }
@@ -125,7 +131,8 @@ impl Target {
         self.spares.is_ok() && is_allowed && !instance.is_unreachable()
     }
 
-    /// Returns whether an instance counts toward the minimum health. Only new instances must prove themselves.
+    /// Returns whether an instance counts toward the minimum health. Only new instances must prove
+    /// themselves.
     pub fn counts_as_healthy(&self, instance: &Instance) -> bool {
         instance.is_ready() && (instance.task.available || self.tier(instance) != Tier::Current)
     }
@@ -135,7 +142,8 @@ impl Target {
         instance.may_recover() && self.tier(instance) != Tier::Current
     }
 
-    /// Returns the resources that an outdated instance with volumes lacks for the target, unless they are reserved.
+    /// Returns the resources that an outdated instance with volumes lacks for the target, unless
+    /// they are reserved.
     pub fn missing_room(&self, instance: &Instance) -> Option<Demand> {
         let must_grow_here = self.kind == Kind::Resident
             && self.fallback.is_none()
@@ -226,14 +234,16 @@ impl Target {
         }
     }
 
-    /// Returns `Useless`, `Recovering`, `Superseded` or `Replaceable` if the instance's task must go.
+    /// Returns `Useless`, `Recovering`, `Superseded` or `Replaceable` if the instance's task must
+    /// go.
     pub fn reason_to_stop(&self, instance: &Instance, slot: &[Instance]) -> Option<Mark> {
         let tier = self.tier(instance);
         let rank = |instance: &Instance| {
             (instance.phase(), Reverse(instance.task.staged_at), instance.id.uuid)
         };
-        // A tier has two instances if, for example, an unreachable instance returns after it was replaced. A spare is no
-        // duplicate of its original, and a suspect instance cannot be compared.
+        // A tier has two instances if, for example, an unreachable instance returns after it was
+        // replaced. A spare is no duplicate of its original, and a suspect instance cannot be
+        // compared.
         let is_duplicate = active(slot).any(|other| {
             self.tier(other) == tier
                 && other.is_spare == instance.is_spare

@@ -50,11 +50,13 @@ impl Workload {
         }
         match (status.reason(), status.state()) {
             (Reason::AgentDraining, _) => self.record.failures.reset_delay(),
-            // An eviction says nothing about the app, so the replacement gets the whole time to become ready.
+            // An eviction says nothing about the app, so the replacement gets the whole time to
+            // become ready.
             (Reason::ContainerPreempted, _) => self.restart_deadline(cx),
             // The master had rescinded the offer, so the task never existed.
             (Reason::InvalidOffers, _) => {}
-            // An answer to RECONCILE lacks the cause, and can overtake the update that reports an eviction.
+            // An answer to RECONCILE lacks the cause, and can overtake the update that reports an
+            // eviction.
             (Reason::Reconciliation, TaskState::TaskGone) if instance.run.is_some() => {}
             _ => {
                 // After failed health checks, the last status names only the signal.
@@ -72,7 +74,8 @@ impl Workload {
         let staged = cx.time().since(instance.task.staged_at);
         match instance.phase() {
             phase if phase != Phase::Stopping && cx.holds.contains(self.id()) => {}
-            // The volumes were probably never created. If they were, they may hold data, so they are not released.
+            // The volumes were probably never created. If they were, they may hold data, so they
+            // are not released.
             Phase::Idle => self.instances.forget(id, cx),
             Phase::Unreachable => {
                 _ = self.instances.edit(id, cx, |instance| instance.task.inactive = true)
@@ -99,7 +102,8 @@ impl Workload {
         }
     }
 
-    /// Counts the end of a task. `is_unresponsive` means that the task was killed because it did not work.
+    /// Counts the end of a task. `is_unresponsive` means that the task was killed because it did
+    /// not work.
     pub(super) fn task_ended(
         &mut self,
         instance: &Instance,
@@ -150,7 +154,8 @@ impl Workload {
         self.save(cx);
     }
 
-    /// Stops waiting for offers from the instance's agent, unless the agent has the instance's volumes.
+    /// Stops waiting for offers from the instance's agent, unless the agent has the instance's
+    /// volumes.
     pub fn agent_lost(&mut self, id: &InstanceId, cx: &mut Context) {
         if let Some(instance) =
             self.instances.get(id).filter(|instance| instance.is_idle()).cloned()

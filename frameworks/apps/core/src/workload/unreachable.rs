@@ -1,7 +1,8 @@
 //! Unreachable instances of the apps with the default `unreachableStrategy`.
 //!
-//! Marathon forgets such an instance at once, and kills its task if the task returns. Masters that lose all agents would
-//! then take down every app. Here, the instance is *retained*: it keeps its routes, and is taken back if it returns.
+//! Marathon forgets such an instance at once, and kills its task if the task returns. Masters that
+//! lose all agents would then take down every app. Here, the instance is *retained*: it keeps its
+//! routes, and is taken back if it returns.
 //!
 //! | Kind | The instance is given up when |
 //! |---|---|
@@ -18,12 +19,13 @@ use crate::context::Context;
 use crate::instance::Phase;
 use crate::{Instance, InstanceId};
 
-/// Time for which an instance without a replacement is retained. A kill would gain nothing, so the limit only ends the
-/// warnings about a machine that is gone for good.
+/// Time for which an instance without a replacement is retained. A kill would gain nothing, so the
+/// limit only ends the warnings about a machine that is gone for good.
 const PER_AGENT_RETENTION: Duration = Duration::from_secs(24 * 60 * 60);
 
 impl Instances {
-    /// Returns the time of unreachability after which a retained instance is given up; `None` while it must stay.
+    /// Returns the time of unreachability after which a retained instance is given up; `None` while
+    /// it must stay.
     pub fn retention(&self, instance: &Instance) -> Option<Duration> {
         if self.slot(instance.slot()).iter().any(|other| other.is_ready() && other.confirmed) {
             return Some(Duration::ZERO);
@@ -40,7 +42,8 @@ impl Instances {
 }
 
 impl Workload {
-    /// Delays the replacement of a retained instance, because its agent is probably about to return.
+    /// Delays the replacement of a retained instance, because its agent is probably about to
+    /// return.
     pub fn await_return(&mut self, id: &InstanceId, cx: &mut Context) {
         let Some(instance) = self.instances.get(id) else { return };
         let is_replaced = active(self.instances.slot(instance.slot())).next().is_some();
@@ -57,7 +60,8 @@ impl Workload {
         }
     }
 
-    /// Returns whether an instance is suspect, or all instances are unreachable. A deployment then waits for the agents.
+    /// Returns whether an instance is suspect, or all instances are unreachable. A deployment then
+    /// waits for the agents.
     pub(super) fn awaits_silent_agents(&self) -> bool {
         let mut with_task =
             self.instances().filter(|instance| instance.phase() != Phase::Idle).peekable();

@@ -1,6 +1,7 @@
 //! Apps that wait for a job with `runOnDeploy`, although their step of a deployment has begun.
 //!
-//! The order of the steps is not enough: a job leaves its deployment when it fails, and is repaired by another deployment.
+//! The order of the steps is not enough: a job leaves its deployment when it fails, and is repaired
+//! by another deployment.
 
 use mezzo_apps_model::{App, PathId};
 
@@ -25,7 +26,8 @@ impl Workloads {
         }
     }
 
-    /// Returns a dependency that must succeed first. Only a new configuration waits, unless it is a rollback.
+    /// Returns a dependency that must succeed first. Only a new configuration waits, unless it is a
+    /// rollback.
     fn unfinished_job(&self, transition: &Transition, catalog: &Catalog) -> Option<PathId> {
         let app = transition.new.as_ref()?;
         if self.is_in_effect(app) || transition.restores.is_some() {
@@ -64,7 +66,8 @@ impl Workloads {
         self.awaited_jobs.remove(id);
     }
 
-    /// Continues with the apps that wait for `changed`, if that is a job that has succeeded or was removed.
+    /// Continues with the apps that wait for `changed`, if that is a job that has succeeded or was
+    /// removed.
     pub fn release_dependents(
         &mut self,
         changed: &PathId,

@@ -1,4 +1,5 @@
-//! The shares of tenants, the master's limits, and the way out for apps that are older than these limits.
+//! The shares of tenants, the master's limits, and the way out for apps that are older than these
+//! limits.
 
 use mezzo_apps_core::{Change, Config, Error};
 use mezzo_apps_model::{Definitions, GroupDefinition};
@@ -15,7 +16,8 @@ fn fill(world: &mut World, numbered: impl Fn(usize) -> Value) -> Error {
     (0..1000).find_map(|number| try_put(world, &[numbered(number)]).err()).unwrap()
 }
 
-/// Gives each stored version of an app 100 references to a long secret, which the limits would refuse.
+/// Gives each stored version of an app 100 references to a long secret, which the limits would
+/// refuse.
 fn inflate_stored_versions(world: &mut World) {
     for (_, record) in world.records.iter_mut().filter(|(key, _)| key.starts_with("version:")) {
         let mut version: Value = serde_json::from_slice(record).unwrap();

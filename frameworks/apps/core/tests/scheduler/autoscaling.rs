@@ -15,7 +15,8 @@ use crate::world::{World, app, id};
 /// The load of `/web`, as routers and agents measure it.
 #[derive(Default)]
 pub struct Load {
-    /// Number of CPUs that the work needs. An instance uses at most one CPU, and the rest of its work waits.
+    /// Number of CPUs that the work needs. An instance uses at most one CPU, and the rest of its
+    /// work waits.
     cpus: f64,
     requests: f64,
     has_silent_router: bool,

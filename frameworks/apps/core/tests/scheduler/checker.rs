@@ -1,5 +1,5 @@
-//! The scheduler's promises, checked from its inputs, its calls and its published endpoints. The checker uses none of
-//! the scheduler's counts.
+//! The scheduler's promises, checked from its inputs, its calls and its published endpoints. The
+//! checker uses none of the scheduler's counts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,7 +38,8 @@ pub struct Checker {
     volume_sizes: BTreeMap<String, Scalar>,
     /// The volumes of the tasks that have run.
     data: BTreeMap<Slot, String>,
-    /// Beginnings of the ids of the tasks that a user has killed, and of the volumes that a user has given up.
+    /// Beginnings of the ids of the tasks that a user has killed, and of the volumes that a user
+    /// has given up.
     pub killed: Vec<String>,
     pub wiped: Vec<String>,
 }
@@ -68,7 +69,8 @@ impl Checker {
             }
             Input::Update(status) => {
                 self.states.insert(status.task_id.value.clone(), status.state());
-                // An update from before the first health check can follow a newer answer to RECONCILE.
+                // An update from before the first health check can follow a newer answer to
+                // RECONCILE.
                 let healthy = self.healthy.entry(status.task_id.value.clone()).or_default();
                 *healthy =
                     status.state() == TaskState::TaskRunning && status.healthy.unwrap_or(*healthy);
@@ -127,7 +129,8 @@ impl Checker {
             || self.condition(task).is_some_and(AgentCondition::shutting_down)
     }
 
-    /// Returns whether the app loses nothing with a task, because the task's state is unknown or it was a spare.
+    /// Returns whether the app loses nothing with a task, because the task's state is unknown or it
+    /// was a spare.
     fn is_covered(&self, id: &str, staying: &BTreeSet<String>) -> bool {
         let Some(task) = self.launched.get(id) else { return false };
         let is_twin = |other: &String| {
@@ -139,8 +142,9 @@ impl Checker {
         is_unknown || (!self.suspected.is_empty() && staying.iter().any(is_twin))
     }
 
-    /// Checks the stop of a task whose index stays. A task that has worked and now fails its health check may recover, so it
-    /// counts toward the minimum health. `staying` are the app's other tasks.
+    /// Checks the stop of a task whose index stays. A task that has worked and now fails its health
+    /// check may recover, so it counts toward the minimum health. `staying` are the app's other
+    /// tasks.
     pub fn replace(&mut self, id: &str, staying: &[String]) {
         let is_running = |task: &str| self.states.get(task) == Some(&TaskState::TaskRunning);
         let may_recover = self.served.contains(id) && is_running(id) && !self.healthy[id];

@@ -30,7 +30,8 @@ pub struct Agent {
     pub lacks_driver: bool,
     pub is_draining: bool,
     pub is_shutting_down: bool,
-    /// A suspect agent receives no kills, and the master says nothing about its tasks, as after an election.
+    /// A suspect agent receives no kills, and the master says nothing about its tasks, as after an
+    /// election.
     pub suspicion: Option<Suspicion>,
     problems: AgentProblems,
     offer: Option<v1::OfferId>,
@@ -198,7 +199,8 @@ impl Cluster {
         self.events.push_back(Input::AgentConditions(AgentConditions { reset: None, conditions }));
     }
 
-    /// Lets an agent leave and join under a new id. It loses its tasks and their updates, and keeps its volumes.
+    /// Lets an agent leave and join under a new id. It loses its tasks and their updates, and keeps
+    /// its volumes.
     pub fn rejoin(&mut self, agent: usize) {
         self.set_draining(agent, false);
         for id in self.tasks_on(agent) {

@@ -1,4 +1,5 @@
-//! The demands that the scheduler states, and the evictions that the demands of other frameworks cause.
+//! The demands that the scheduler states, and the evictions that the demands of other frameworks
+//! cause.
 
 use mezzo_apps_core::{Change, Config};
 use mezzo_apps_model::api::RunState;

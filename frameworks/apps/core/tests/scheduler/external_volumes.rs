@@ -1,4 +1,5 @@
-//! Apps and jobs with external volumes. If all tasks are writers, `peak_tasks` shows whether two ever overlapped.
+//! Apps and jobs with external volumes. If all tasks are writers, `peak_tasks` shows whether two
+//! ever overlapped.
 
 use mezzo_apps_core::{Change, Command, Input};
 use mezzo_apps_model::api::DeploymentState;

@@ -6,7 +6,8 @@ use serde_json::{Value, json};
 
 use crate::world::{World, app, id};
 
-/// Returns the change that gives `/web` a role and a route. The parser would accept only a few roles.
+/// Returns the change that gives `/web` a role and a route. The parser would accept only a few
+/// roles.
 fn routed(world: &World, role: &str, host: &str) -> Change {
     let fields = json!({"portDefinitions": [{}], "mezzo": {"routes": [host]}});
     let Change::Define(mut definitions) = world.define(&[app("/web", 0, fields)]) else {

@@ -35,7 +35,8 @@ fn moves_the_fewest_instances_within_the_strategy() {
         let strategy = json!({"minimumHealthCapacity": health, "maximumOverCapacity": surge});
         let mut world =
             crowded(json!({"upgradeStrategy": strategy, "mezzo": {"preStop": {"wait": 5}}}));
-        // A waiting app keeps the offers coming, so freed room is offered before the declined agents.
+        // A waiting app keeps the offers coming, so freed room is offered before the declined
+        // agents.
         world.put(&[app("/huge", 1, json!({"cpus": 99}))]);
         for moved in [4, 0] {
             start(&mut world);

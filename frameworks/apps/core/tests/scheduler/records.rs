@@ -1,7 +1,8 @@
 //! Stored records of earlier versions.
 //!
-//! Each file in `records/` has the keys and values that a version wrote for [`scenario`]. Never change these files. After
-//! adding a field, make the scenario use it, and add a file: `MEZZO_RECORD_TO=FILE cargo test -p mezzo-apps-core records::`.
+//! Each file in `records/` has the keys and values that a version wrote for [`scenario`]. Never
+//! change these files. After adding a field, make the scenario use it, and add a file:
+//! `MEZZO_RECORD_TO=FILE cargo test -p mezzo-apps-core records::`.
 
 use std::collections::BTreeSet;
 

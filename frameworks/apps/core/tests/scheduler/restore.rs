@@ -242,7 +242,8 @@ fn tasks_of_a_returning_agent_get_requests_within_seconds() {
     let backup = world.records.clone();
     world.change(Change::Restart(vec![id("/web")]));
     world.run(5.0);
-    // The master knows no task before the agent has registered, and does not announce the tasks afterwards.
+    // The master knows no task before the agent has registered, and does not announce the tasks
+    // afterwards.
     let tasks = std::mem::take(&mut world.cluster.tasks);
     world.restore(&backup);
     world.run(3.0);

@@ -102,7 +102,8 @@ fn check_stop_and_start(world: &mut World) {
     assert_eq!(world.volumes("/db"), before, "same-volumes: through {detour} instances");
 }
 
-/// Restores the masters, and then applies the latest definitions and adopts the tasks, as an operator would.
+/// Restores the masters, and then applies the latest definitions and adopts the tasks, as an
+/// operator would.
 fn check_restore(world: &mut World, backup: &Records) {
     let tasks =
         |world: &World| Vec::from_iter(world.cluster.live_tasks().map(|task| task.id.clone()));
@@ -218,7 +219,8 @@ pub fn random_task(world: &mut World) -> Option<String> {
     if tasks.is_empty() { None } else { Some(pick(world, &tasks)) }
 }
 
-/// Ends the faults, and makes the deployments satisfiable: replaces broken commands and sizes, and promotes canaries.
+/// Ends the faults, and makes the deployments satisfiable: replaces broken commands and sizes, and
+/// promotes canaries.
 fn heal(world: &mut World) {
     world.crash_after = None;
     for agent in 0..AGENTS {

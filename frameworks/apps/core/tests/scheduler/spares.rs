@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 
 use crate::world::{World, app, id, job, resident};
 
-/// Returns a world in which `/web` has one instance on each of three agents, and the ids of these tasks.
+/// Returns a world in which `/web` has one instance on each of three agents, and the ids of these
+/// tasks.
 fn spread(fields: Value) -> (World, Vec<String>) {
     let world = World::running(3, &[app("/web", 3, fields)]);
     let originals = world.ids("/web");

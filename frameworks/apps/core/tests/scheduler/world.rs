@@ -261,7 +261,8 @@ impl World {
         self.scheduler.check_invariants().unwrap();
     }
 
-    /// Delivers one message, or moves to the next deadline. Returns false if nothing is left to do until `end_ms`.
+    /// Delivers one message, or moves to the next deadline. Returns false if nothing is left to do
+    /// until `end_ms`.
     pub fn step(&mut self, end_ms: u64) -> bool {
         if self.calls.is_empty() {
             self.cluster.allocate();

@@ -1,4 +1,5 @@
-//! The private stream that carries certificates, keys and challenges from the scheduler to a router.
+//! The private stream that carries certificates, keys and challenges from the scheduler to a
+//! router.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -50,7 +51,8 @@ pub struct Challenge {
 pub struct CertificateSet {
     /// Chains with their keys, by id.
     pub certificates: BTreeMap<String, Pem>,
-    /// The id of each host's certificate. A wildcard certificate serves only the hosts that are listed for it.
+    /// The id of each host's certificate. A wildcard certificate serves only the hosts that are
+    /// listed for it.
     pub hosts: BTreeMap<String, String>,
     /// The open challenge of each host.
     pub challenges: BTreeMap<String, Challenge>,
@@ -128,7 +130,8 @@ impl CertificateSet {
 pub struct CertificateFeed(CertificateSet);
 
 impl CertificateFeed {
-    /// Returns the successor of `served` at the end of each batch. A partial set takes no certificate from a host.
+    /// Returns the successor of `served` at the end of each batch. A partial set takes no
+    /// certificate from a host.
     pub fn apply(
         &mut self,
         update: CertificateUpdate,

@@ -104,7 +104,8 @@ fn ports(app: &mut App) {
     }
 }
 
-/// Gives the earlier service ports to the ports that ask for any number, so that repeating a request changes nothing.
+/// Gives the earlier service ports to the ports that ask for any number, so that repeating a
+/// request changes nothing.
 fn keep_service_ports(app: &mut App, old: &App) {
     let named: BTreeSet<u16> = app.ports().map(|port| port.service_port).collect();
     let earlier = old.ports().map(|port| port.service_port).filter(|port| !named.contains(port));

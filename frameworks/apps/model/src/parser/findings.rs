@@ -1,7 +1,8 @@
 //! Collects all errors of one definition.
 //!
-//! serde stops at the first unreadable value. So that value is removed, and reading starts again. The rules then see
-//! an incomplete definition, and their errors count only if no removal can have caused them.
+//! serde stops at the first unreadable value. So that value is removed, and reading starts again.
+//! The rules then see an incomplete definition, and their errors count only if no removal can have
+//! caused them.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,8 @@ use crate::Invalid;
 /// Maximum number of unreadable values that are removed. Each costs a pass over the definition.
 const REMOVALS_MAX: usize = 50;
 
-/// Rules that read distant fields. Each entry has the end of the error's path, and the beginnings of those fields' paths.
+/// Rules that read distant fields. Each entry has the end of the error's path, and the beginnings
+/// of those fields' paths.
 const DISTANT_INPUTS: [(&str, &[&str]); 9] = [
     ("/cmd", &["/args", "/container"]),
     ("/secret", &["/secrets"]),
@@ -38,7 +40,8 @@ pub(super) struct Findings {
 }
 
 impl Findings {
-    /// Reads `body` without its unreadable values, which are removed. Fails with all errors if that is impossible.
+    /// Reads `body` without its unreadable values, which are removed. Fails with all errors if that
+    /// is impossible.
     pub(super) fn read<T: DeserializeOwned>(&mut self, body: &mut Value) -> Result<T, Invalid> {
         loop {
             let error = match serde_path_to_error::deserialize(&*body) {
@@ -98,7 +101,8 @@ impl Findings {
         }
     }
 
-    /// Returns the path in the request. serde reads lists in order, so all removed items preceded the current item.
+    /// Returns the path in the request. serde reads lists in order, so all removed items preceded
+    /// the current item.
     fn original_path(&self, path: &Path) -> String {
         let mut text = String::new();
         for segment in path {

@@ -13,7 +13,8 @@ use super::{
 use crate::api::ApplyMode;
 use crate::{App, Invalid, PathId, Timestamp};
 
-/// Maximum number of apps and groups in a request. An app takes a hundred times the memory of its shortest JSON.
+/// Maximum number of apps and groups in a request. An app takes a hundred times the memory of its
+/// shortest JSON.
 const MEMBERS_MAX: usize = 20_000;
 
 /// The body of `POST` or `PUT /v2/groups`.
@@ -60,7 +61,8 @@ struct Outline {
 }
 
 impl Parser<'_> {
-    /// Reads the body of a request to the group `base`. Lists of members replace the stored members.
+    /// Reads the body of a request to the group `base`. Lists of members replace the stored
+    /// members.
     pub fn group(&self, base: &PathId, body: Value) -> Result<GroupUpdate, Invalid> {
         if let Some(version) = requested_version(&body)? {
             return Ok(GroupUpdate::Rollback(version));
@@ -76,8 +78,9 @@ impl Parser<'_> {
         }
     }
 
-    /// Reads the definition of an [`Apply`](crate::api::Apply), which may be any response of `GET /v2/groups` or
-    /// `GET /v2/apps`. Nothing is removed. Apps that start or restart get the defaults for an automatic rollback.
+    /// Reads the definition of an [`Apply`](crate::api::Apply), which may be any response of
+    /// `GET /v2/groups` or `GET /v2/apps`. Nothing is removed. Apps that start or restart get the
+    /// defaults for an automatic rollback.
     pub fn apply(&self, definition: Value, mode: ApplyMode) -> Result<Definitions, Invalid> {
         let merge = if mode == ApplyMode::Update { Merge::Patch } else { Merge::Nothing };
         let mut collector = Collector::new(self, merge);
@@ -198,7 +201,8 @@ impl<'a> Collector<'a> {
     }
 }
 
-/// Reads the items of a list, and returns the errors of all items, so that a large file needs only one correction.
+/// Reads the items of a list, and returns the errors of all items, so that a large file needs only
+/// one correction.
 fn each(path: &str, list: Value, mut read: impl FnMut(Value) -> Result<(), Invalid>) -> Invalid {
     let mut errors = Invalid::default();
     if let Value::Array(items) = list {

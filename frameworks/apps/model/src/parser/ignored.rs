@@ -31,8 +31,8 @@ const READ_ONLY: [&str; 11] = [
     "versionInfo",
 ];
 
-/// Returns the unknown keys and the settings without effect in an app, a pod, a group or a list of these. The
-/// definition may be invalid. In a fragment without an id, only the keys are checked.
+/// Returns the unknown keys and the settings without effect in an app, a pod, a group or a list of
+/// these. The definition may be invalid. In a fragment without an id, only the keys are checked.
 pub fn ignored_settings(definition: &Value) -> Vec<Detail> {
     let mut details = Vec::new();
     member(definition, if definition.is_array() { "/" } else { "" }, &mut details);

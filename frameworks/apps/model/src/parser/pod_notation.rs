@@ -37,8 +37,8 @@ const COMMON: [&str; 13] = [
 /// A pod names the words of a constraint.
 pub(super) const CONSTRAINT_KEYS: [&str; 3] = ["fieldName", "operator", "value"];
 
-/// Moves the settings of `pod`, which must be an object, to the fields of an app. Returns a function that restores
-/// the request's paths in an error.
+/// Moves the settings of `pod`, which must be an object, to the fields of an app. Returns a
+/// function that restores the request's paths in an error.
 pub(super) fn translate(pod: &mut Value) -> impl Fn(Invalid) -> Invalid + use<> {
     let mut moved = Vec::new();
     for (path, field) in RENAMED {
@@ -70,7 +70,8 @@ pub(super) fn is_transport(name: &str) -> bool {
     serde_json::from_value::<Protocol>(name.to_ascii_lowercase().into()).is_ok()
 }
 
-/// Returns whether `body` is the status of a pod, as `GET /v2/groups` lists it. The definition is then in `spec`.
+/// Returns whether `body` is the status of a pod, as `GET /v2/groups` lists it. The definition is
+/// then in `spec`.
 pub(super) fn is_status(body: &Value) -> bool {
     !body["spec"]["containers"].is_null()
 }

@@ -43,7 +43,8 @@ pub struct RouterStatus {
     pub problems: Vec<String>,
 }
 
-/// The recent traffic of an app's routes, over all routers. A shared route counts fully for each of its apps.
+/// The recent traffic of an app's routes, over all routers. A shared route counts fully for each of
+/// its apps.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]

@@ -11,14 +11,17 @@ use crate::RouteKey;
 /// Path to which a router posts its [`Report`]s, one at a time.
 pub const REPORTS_PATH: &str = "/mezzo/v1/router/reports";
 
-/// Maximum time between two reports. A router also reports after each checkpoint, and to wake an app.
+/// Maximum time between two reports. A router also reports after each checkpoint, and to wake an
+/// app.
 pub const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Inclusive upper bounds of the buckets of [`LatencyCounts`]. They must be the same in all releases.
+/// Inclusive upper bounds of the buckets of [`LatencyCounts`]. They must be the same in all
+/// releases.
 pub const LATENCY_BOUNDS_MS: [u32; 14] =
     [1, 2, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000, 10_000, 60_000];
 
-/// Numbers of HTTP responses by the time until they began; not cumulative. The last bucket has no upper bound.
+/// Numbers of HTTP responses by the time until they began; not cumulative. The last bucket has no
+/// upper bound.
 pub type LatencyCounts = [u32; LATENCY_BOUNDS_MS.len() + 1];
 
 /// The state of a router's process. It replaces the previous report of that process.
@@ -32,11 +35,12 @@ pub struct Report {
     pub applied: Option<Checkpoint>,
     /// True if the process accepts no more connections, and only finishes its requests.
     pub draining: bool,
-    /// The backends that have left the routes, but still have requests or connections. A draining process lists all
-    /// backends that it still uses.
+    /// The backends that have left the routes, but still have requests or connections. A draining
+    /// process lists all backends that it still uses.
     pub busy: BTreeSet<String>,
     pub problems: Vec<RouteProblem>,
-    /// The traffic since the previous report, without the idle routes. Each entry wakes the apps of its route.
+    /// The traffic since the previous report, without the idle routes. Each entry wakes the apps of
+    /// its route.
     pub traffic: Vec<RouteTraffic>,
     /// Always true. Without this field, a leader of 0.2 would let no app fall asleep.
     pub holds_requests: bool,
@@ -51,7 +55,8 @@ pub struct RouterInfo {
     /// The port for URLs comes first.
     pub http_ports: Vec<u16>,
     pub https_port: Option<u16>,
-    /// True if the router runs in the process of `mezzo marathon`, whose restarts interrupt its traffic.
+    /// True if the router runs in the process of `mezzo marathon`, whose restarts interrupt its
+    /// traffic.
     pub embedded: bool,
 }
 
@@ -68,7 +73,8 @@ pub struct RouteProblem {
 pub struct RouteTraffic {
     pub route: RouteKey,
     pub traffic: Traffic,
-    /// Mean number of requests in progress during about a second, including held requests and WebSockets.
+    /// Mean number of requests in progress during about a second, including held requests and
+    /// WebSockets.
     #[serde(default)]
     pub concurrency: f64,
     #[serde(default)]

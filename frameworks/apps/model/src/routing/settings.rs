@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 /// Maximum number of ranges, which are searched for each TCP route.
 const RANGES_MAX: usize = 256;
 
-/// The port of SSH, and the default ports of Mezzo's daemons. After a reboot, a router could bind such a port first, and
-/// keep the programs from starting that are needed to remove the route.
+/// The port of SSH, and the default ports of Mezzo's daemons. After a reboot, a router could bind
+/// such a port first, and keep the programs from starting that are needed to remove the route.
 pub const RESERVED_PORTS: [u16; 6] = [22, 5050, 5051, 8080, 8089, 8090];
 
 /// The settings that all routers of a scheduler share.

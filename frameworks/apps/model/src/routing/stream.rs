@@ -13,8 +13,8 @@ pub const ENDPOINTS_PATH: &str = "/mezzo/v1/endpoints";
 /// Path and query of the stream for routers, which has all apps and [`Checkpoint`]s.
 pub const ROUTER_STREAM: &str = "/mezzo/v1/endpoints?router=true";
 
-/// The line by which the leader confirms, after each renewal of its lease, that the updates so far are current. It is
-/// a comment, which other load balancers ignore.
+/// The line by which the leader confirms, after each renewal of its lease, that the updates so far
+/// are current. It is a comment, which other load balancers ignore.
 pub const CONFIRMATION: &str = ": current";
 /// The first line of the stream. Without it, a router of 0.2 would confirm its routes itself.
 pub const GREETING: &str = ": confirmations follow";
@@ -33,9 +33,11 @@ pub enum Update {
     },
     /// All apps that existed at the start of the stream have been sent.
     Synced,
-    /// Asks a router to send a [`Report`](super::Report) as soon as it has applied the updates so far.
+    /// Asks a router to send a [`Report`](super::Report) as soon as it has applied the updates so
+    /// far.
     Checkpoint(Checkpoint),
-    /// The masters were restored from a backup. The current backends stay until `Verified` names their hosts.
+    /// The masters were restored from a backup. The current backends stay until `Verified` names
+    /// their hosts.
     Recovering,
     /// The updates so far include all tasks on these hosts.
     Verified {
@@ -43,12 +45,14 @@ pub enum Update {
     },
     /// The updates so far include all tasks.
     Recovered,
-    /// The app has tasks, but no definition. Its routes keep the backends that have these addresses.
+    /// The app has tasks, but no definition. Its routes keep the backends that have these
+    /// addresses.
     Undefined {
         id: PathId,
         addresses: BTreeSet<String>,
     },
-    /// Only routers get these events, and only over TLS or loopback, because the events contain private keys.
+    /// Only routers get these events, and only over TLS or loopback, because the events contain
+    /// private keys.
     Tls {
         update: CertificateUpdate,
     },
@@ -77,13 +81,15 @@ pub struct Endpoints {
     /// The backends whose agents do not answer.
     #[serde(default)]
     pub suspects: BTreeSet<String>,
-    /// Set if the app may sleep, also while it is awake. Routers then hold the requests that no backend accepts.
+    /// Set if the app may sleep, also while it is awake. Routers then hold the requests that no
+    /// backend accepts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub wake: Option<WakeState>,
     pub instances: Vec<Endpoint>,
 }
 
-/// The prospects of a request that waits for an instance. Routers show them to the public, so they have no details.
+/// The prospects of a request that waits for an instance. Routers show them to the public, so they
+/// have no details.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum WakeState {
@@ -137,8 +143,8 @@ pub struct Rule {
 #[serde(rename_all = "camelCase")]
 pub struct Endpoint {
     pub task_id: String,
-    /// `host:port` for each port of the app; `None` while the container has no address, and for a port that is
-    /// not open on the agent's address.
+    /// `host:port` for each port of the app; `None` while the container has no address, and for a
+    /// port that is not open on the agent's address.
     pub addresses: Vec<Option<String>>,
     pub healthy: Option<bool>,
     pub ready: bool,

@@ -1,5 +1,5 @@
-//! The checks and the pre-stop command of a task. The agent runs them inside the task's network namespace, so they use
-//! container ports.
+//! The checks and the pre-stop command of a task. The agent runs them inside the task's network
+//! namespace, so they use container ports.
 
 use mezzo_proto::v1;
 use v1::health_check::{HttpCheckInfo, TcpCheckInfo, Type};
@@ -10,11 +10,11 @@ use crate::{
     App, Check, CommandLine, Extensions, HealthCheck, IpProtocol, Port, ReadinessCheck, Scheme,
 };
 
-/// Maximum delay of the first run of a check that has no `delaySeconds`. A run right after the start would fail, and
-/// the next run is a whole interval later.
+/// Maximum delay of the first run of a check that has no `delaySeconds`. A run right after the
+/// start would fail, and the next run is a whole interval later.
 const FIRST_RUN_SECONDS_MAX: u32 = 5;
-/// Longest delay that startup probes do not wait for: the default of `mezzo app create`. A longer delay was chosen by
-/// the user, perhaps because the check passes too early.
+/// Longest delay that startup probes do not wait for: the default of `mezzo app create`. A longer
+/// delay was chosen by the user, perhaps because the check passes too early.
 const SKIPPED_DELAY_SECONDS_MAX: f64 = 1.0;
 
 pub(super) fn add(app: &App, ports: &[Port<'_>], task: &mut v1::TaskInfo) {
@@ -29,7 +29,8 @@ pub(super) fn add(app: &App, ports: &[Port<'_>], task: &mut v1::TaskInfo) {
     task.lifecycle = (lifecycle != Lifecycle::default()).then(|| Box::new(lifecycle));
 }
 
-/// Returns the start of a check's startup probes. A definition without the key `mezzo` keeps Marathon's timing.
+/// Returns the start of a check's startup probes. A definition without the key `mezzo` keeps
+/// Marathon's timing.
 pub(super) fn startup_delay(app: &App, delay_seconds: f64) -> Option<f64> {
     if app.mezzo == Extensions::default() {
         return None;

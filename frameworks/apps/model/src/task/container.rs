@@ -14,20 +14,22 @@ use crate::{
 };
 
 impl App {
-    /// Returns the container as the master will read it, with placeholders for the ports. Never fails for an app from
-    /// the [`Parser`](crate::Parser).
+    /// Returns the container as the master will read it, with placeholders for the ports. Never
+    /// fails for an app from the [`Parser`](crate::Parser).
     pub fn container_request(&self) -> Result<ContainerRequest, ContainerError> {
         ContainerRequest::parse(build(self, &Launch::default(), &self.placeholder_ports()).as_ref())
     }
 
-    /// Returns the networks of an instance as its agent will read them, which includes Docker's parameters.
+    /// Returns the networks of an instance as its agent will read them, which includes Docker's
+    /// parameters.
     pub fn task_network(&self) -> mezzo_types::NetworkMode {
         self.container_request().map(|request| request.network).unwrap_or_default()
     }
 
-    /// Returns whether requests may be sent to the address in a task's status. That needs a CNI network: the address of
-    /// the host or of a bridge also leads to the ports of other programs, and a custom executor can report any address.
-    /// Routers are not on the cluster network. Its alias `dcos` may name a CNI network, so the core checks those routes.
+    /// Returns whether requests may be sent to the address in a task's status. That needs a CNI
+    /// network: the address of the host or of a bridge also leads to the ports of other programs,
+    /// and a custom executor can report any address. Routers are not on the cluster network. Its
+    /// alias `dcos` may name a CNI network, so the core checks those routes.
     pub fn has_routable_address(&self) -> bool {
         let is_on_cni = |request: ContainerRequest| {
             let networks = request.network.networks();

@@ -60,7 +60,8 @@ fn of_instance(app: &App, launch: &Launch) -> Variables {
         .collect()
 }
 
-/// Returns the additional variables of a pod's container. Each container learns the endpoints of the whole pod.
+/// Returns the additional variables of a pod's container. Each container learns the endpoints of
+/// the whole pod.
 pub(super) fn of_container(pod: &App, container: &PodContainer, ports: &[Port<'_>]) -> Variables {
     let mut variables =
         Variables::from([("MARATHON_CONTAINER_ID".to_owned(), container.name.clone())]);
@@ -123,7 +124,8 @@ fn of_labels(labels: &Labels) -> Variables {
     variables
 }
 
-/// Converts to uppercase, and replaces each run of other characters than letters, digits and `_` by one `_`.
+/// Converts to uppercase, and replaces each run of other characters than letters, digits and `_` by
+/// one `_`.
 fn variable_name(text: &str) -> String {
     let is_allowed = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
     let runs = text.as_bytes().chunk_by(|left, right| !is_allowed(left) && !is_allowed(right));

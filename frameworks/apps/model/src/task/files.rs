@@ -1,4 +1,5 @@
-//! The configuration files of a task. They travel as secret volumes, whose content neither masters nor agents keep.
+//! The configuration files of a task. They travel as secret volumes, whose content neither masters
+//! nor agents keep.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +15,8 @@ const AGENT_VARIABLES: [&str; 5] = ["HOME", "HOSTNAME", "LOGNAME", "PATH", "USER
 const AGENT_PREFIXES: [&str; 3] = ["LIBPROCESS_", "MESOS_", "MEZZO_"];
 
 impl App {
-    /// Describes the first variable of a template that the definition lacks. An image or a plugin may still set it.
+    /// Describes the first variable of a template that the definition lacks. An image or a plugin
+    /// may still set it.
     pub fn template_warning(&self) -> Option<String> {
         let templates = Vec::from_iter(self.mezzo.files.iter().filter(|file| file.template));
         if templates.is_empty() {
@@ -40,7 +42,8 @@ impl App {
         })
     }
 
-    /// Checks the paths of the files against each other, the volumes and the image, as the master will.
+    /// Checks the paths of the files against each other, the volumes and the image, as the master
+    /// will.
     pub(crate) fn check_file_paths(&self) -> Result<(), ContainerError> {
         let mut container = container::build(self, &Launch::default(), &self.placeholder_ports());
         add(self, &mut container);

@@ -1,5 +1,5 @@
-//! The translation of a pod into a task group. Each container first becomes a plain app, so that pods share the rules
-//! and the translation of apps.
+//! The translation of a pod into a task group. Each container first becomes a plain app, so that
+//! pods share the rules and the translation of apps.
 
 use std::collections::BTreeMap;
 
@@ -15,8 +15,8 @@ use crate::{
 };
 
 impl App {
-    /// Returns the tasks of one instance of a pod. `launch.task_id` becomes the id of the executor, and `task_id`
-    /// returns the id for the name of a container.
+    /// Returns the tasks of one instance of a pod. `launch.task_id` becomes the id of the executor,
+    /// and `task_id` returns the id for the name of a container.
     pub fn task_group(&self, launch: &Launch, task_id: impl Fn(&str) -> String) -> LaunchGroup {
         let ports = self.assigned_ports(&launch.host_ports);
         let mut remaining = launch.resources.clone();
@@ -146,7 +146,8 @@ fn files(pod: &App, container: &PodContainer) -> Vec<ConfigFile> {
     own.map(|file| ConfigFile { container: None, ..file.clone() }).collect()
 }
 
-/// An ephemeral or persistent volume gets a relative path, which [`task`] moves to the pod's sandbox.
+/// An ephemeral or persistent volume gets a relative path, which [`task`] moves to the pod's
+/// sandbox.
 fn volume(pod: &App, VolumeMount { name, mount_path, read_only }: VolumeMount) -> Volume {
     let source = pod.pod_volumes.iter().find(|volume| volume.name == name);
     let (host, secret) =

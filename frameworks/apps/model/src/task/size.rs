@@ -1,5 +1,5 @@
-//! The size of a launch. A launch can be many thousand times larger than its definition, because it repeats a secret's
-//! source for each reference, and a pod's settings for each container.
+//! The size of a launch. A launch can be many thousand times larger than its definition, because it
+//! repeats a secret's source for each reference, and a pod's settings for each container.
 
 use std::collections::BTreeMap;
 
@@ -9,18 +9,19 @@ use mezzo_toolkit::master_limits::{
 
 use crate::{App, EnvValue, Labels, Launch};
 
-/// Size that each variable, label and volume has in addition to its texts. It exceeds the size on the wire, because
-/// short entries take far more memory than that.
+/// Size that each variable, label and volume has in addition to its texts. It exceeds the size on
+/// the wire, because short entries take far more memory than that.
 const ENTRY_BYTES: usize = 64;
 /// Maximum number of variables that each container of a pod gets for one endpoint.
 const VARIABLES_PER_ENDPOINT: usize = 6;
 
 impl App {
-    /// Checks that the tasks of an instance are small enough to be built. The work is proportional to the definition.
+    /// Checks that the tasks of an instance are small enough to be built. The work is proportional
+    /// to the definition.
     ///
     /// # Errors
-    /// The repeated parts are too large. [`validate`](Self::validate) refuses such a definition, but loading a stored
-    /// definition does not.
+    /// The repeated parts are too large. [`validate`](Self::validate) refuses such a definition,
+    /// but loading a stored definition does not.
     pub fn check_expansion(&self) -> Result<(), SizeError> {
         let bytes = if self.is_pod() { pod_bytes(self) } else { app_bytes(self) };
         let part = "the variables, labels and volumes of all containers, with a secret's source for each reference,";

@@ -13,7 +13,8 @@ use crate::{
 /// Maximum number of persistent volumes. Each offer is searched for a disk for each volume.
 const PERSISTENT_VOLUMES_MAX: usize = 32;
 
-/// Must follow the rules for single fields, because it translates the container, which only works for an otherwise valid app.
+/// Must follow the rules for single fields, because it translates the container, which only works
+/// for an otherwise valid app.
 pub(super) fn validate(app: &App, errors: &mut Invalid) {
     if let Some(container) = &app.container {
         fields(app, container, errors);
@@ -132,7 +133,8 @@ fn external_volume(app: &App, volume: &ExternalVolume, errors: &mut Invalid) {
     errors.require(volume.shared || app.instances <= 1, "/shared", rule);
 }
 
-/// Refuses the settings that need two writers at once. A custom executor reports a task's end before the unmount.
+/// Refuses the settings that need two writers at once. A custom executor reports a task's end
+/// before the unmount.
 fn sole_writer(app: &App, errors: &mut Invalid) {
     let mezzo = &app.mezzo;
     let parallelism = mezzo.job.as_ref().map_or(1, |job| job.parallelism);

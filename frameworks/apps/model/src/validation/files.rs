@@ -6,7 +6,8 @@ use crate::{App, ConfigFile, Invalid};
 
 /// Maximum number of files of an app. Each file is one of a container's 128 volumes.
 pub const FILES_MAX: usize = 64;
-/// Maximum size of an app's files together. It leaves room for the other fields in a definition and in a task.
+/// Maximum size of an app's files together. It leaves room for the other fields in a definition and
+/// in a task.
 const TOTAL_BYTES_MAX: usize = 192 << 10;
 
 pub(super) fn contents(app: &App, errors: &mut Invalid) {
@@ -56,7 +57,8 @@ pub(super) fn secret_modes(app: &App, errors: &mut Invalid) {
     }
 }
 
-/// Must follow the rules for the container, which it translates. The paths of a pod are checked for each container.
+/// Must follow the rules for the container, which it translates. The paths of a pod are checked for
+/// each container.
 pub(super) fn paths(app: &App, errors: &mut Invalid) {
     if app.is_pod() || app.mezzo.files.is_empty() || !errors.details.is_empty() {
         return;

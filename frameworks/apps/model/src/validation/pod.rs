@@ -8,9 +8,11 @@ use crate::demand::parse_constraint;
 use crate::path_id::is_label;
 use crate::{App, Invalid, NetworkMode, PodCheck, PodContainer, PodVolume};
 
-/// Maximum number of containers, and of volumes. The task of each container repeats the pod's settings.
+/// Maximum number of containers, and of volumes. The task of each container repeats the pod's
+/// settings.
 const ENTRIES_MAX: usize = 32;
-/// Maximum length of a container's name and the pod's id together. The rest of a task id's 255 bytes is generated.
+/// Maximum length of a container's name and the pod's id together. The rest of a task id's 255
+/// bytes is generated.
 const NAMES_BYTES_MAX: usize = 196;
 
 /// The path of each setting in a container's app, and in the container. The first match counts.
@@ -31,7 +33,8 @@ const PATHS: [(&str, &str); 14] = [
     ("/mezzo/files", ""),
 ];
 
-/// Must run after the rules for the pod's own fields, because each container would repeat their errors.
+/// Must run after the rules for the pod's own fields, because each container would repeat their
+/// errors.
 pub(super) fn validate(pod: &App, errors: &mut Invalid) {
     if !pod.is_pod() {
         return;

@@ -8,7 +8,8 @@ use super::{in_range, port_index};
 use crate::route::{PATH_BYTES_MAX, ROUTES_MAX, is_route_path};
 use crate::{App, Invalid, Protocol, Route, RouteProtocol, is_host_name};
 
-/// Maximum `timeout` in seconds. A stalled request occupies a connection of the routers, which all apps share.
+/// Maximum `timeout` in seconds. A stalled request occupies a connection of the routers, which all
+/// apps share.
 const TIMEOUT_MAX: f64 = 86_400.0;
 
 pub(super) fn validate(app: &App, errors: &mut Invalid) {

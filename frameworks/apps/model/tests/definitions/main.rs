@@ -1,5 +1,6 @@
-//! Tables of definitions. `complete.json` has every field, `valid.yaml` the defaults and old notations, and
-//! `invalid.yaml` the errors. The expected values follow the RAML types of Marathon 1.10.
+//! Tables of definitions. `complete.json` has every field, `valid.yaml` the defaults and old
+//! notations, and `invalid.yaml` the errors. The expected values follow the RAML types of Marathon
+//! 1.10.
 
 #![cfg(test)]
 

@@ -25,8 +25,8 @@ impl Fleet {
         std::mem::take(&mut self.woken)
     }
 
-    /// Returns the load on the routes of an app. The apps of a shared route divide its requests by their numbers of
-    /// `backends`.
+    /// Returns the load on the routes of an app. The apps of a shared route divide its requests by
+    /// their numbers of `backends`.
     pub(crate) fn load(
         &self,
         now: Instant,

@@ -1,5 +1,5 @@
-//! Renders a definition for made-up nodes. This finds mistakes before anything changes. It also shows which nodes an
-//! update affects, regardless of their real peers and agents.
+//! Renders a definition for made-up nodes. This finds mistakes before anything changes. It also
+//! shows which nodes an update affects, regardless of their real peers and agents.
 
 use std::sync::Arc;
 
@@ -111,7 +111,8 @@ impl Definition {
         Ok((stable_hash(settings.to_string().as_bytes()), sizes))
     }
 
-    /// Checks the size of a node's server and sidecars. Its real peers and the files of used services can add to that.
+    /// Checks the size of a node's server and sidecars. Its real peers and the files of used
+    /// services can add to that.
     pub fn rehearse_launch(&self, node: &Node) -> Result<(), Error> {
         let (sample, scope) = self.stand_in(node);
         let sizes = self.sizes(&sample, &scope)?;

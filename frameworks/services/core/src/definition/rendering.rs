@@ -36,7 +36,8 @@ pub(crate) struct Setup {
     pub env: Texts,
     /// Contents by path in the sandbox.
     pub files: Files,
-    /// Names of stored secrets by path in the sandbox. Omitted if empty, so that earlier fingerprints stay valid.
+    /// Names of stored secrets by path in the sandbox. Omitted if empty, so that earlier
+    /// fingerprints stay valid.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub secrets: Texts,
 }

@@ -1,4 +1,5 @@
-//! The state of a password that is changing. The parameter itself always has the password that clients should use.
+//! The state of a password that is changing. The parameter itself always has the password that
+//! clients should use.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -35,7 +36,8 @@ impl Rotation {
 }
 
 impl Definition {
-    /// With `overlap`, the published password is never refused, because peers and hooks may log in with it.
+    /// With `overlap`, the published password is never refused, because peers and hooks may log in
+    /// with it.
     fn accepts_both(&self, name: &str, rotation: &Rotation) -> bool {
         self.has_overlap(name) && rotation.stage != RotationStage::Retiring
     }
@@ -44,7 +46,8 @@ impl Definition {
         self.package.spec.parameters.get(name).is_some_and(|parameter| parameter.overlap)
     }
 
-    /// Returns the variable `passwords` of templates: the values that the system must accept, the newest first.
+    /// Returns the variable `passwords` of templates: the values that the system must accept, the
+    /// newest first.
     pub(super) fn accepted_passwords(&self) -> Value {
         let accepted = |name: &str| {
             let published = self.text(name, None);

@@ -49,7 +49,8 @@ pub(crate) fn redact(text: &str, mut passwords: Vec<&str>) -> String {
     mask_user_info(&passwords.into_iter().fold(text.to_owned(), mask))
 }
 
-/// Masks the user information in the URLs of downloads, and their queries, which may hold signatures.
+/// Masks the user information in the URLs of downloads, and their queries, which may hold
+/// signatures.
 pub(crate) fn mask_urls(values: &Values) -> Values {
     let mut values = values.clone();
     for name in ["mirror", "archive"] {

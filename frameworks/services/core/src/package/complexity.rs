@@ -1,7 +1,7 @@
 //! Limits the depth of a template's syntax tree.
 //!
-//! MiniJinja compiles recursively, and has no limit for chains such as `a.b.c`, `not not a` or `elif`. A long chain would
-//! overflow the scheduler's stack.
+//! MiniJinja compiles recursively, and has no limit for chains such as `a.b.c`, `not not a` or
+//! `elif`. A long chain would overflow the scheduler's stack.
 
 use minijinja::machinery::{Token, tokenize};
 use minijinja::syntax::SyntaxConfig;

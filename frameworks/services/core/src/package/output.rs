@@ -6,7 +6,8 @@ use minijinja::{Error, ErrorKind, Template};
 
 use super::Scope;
 
-/// Maximum size of the texts of one section, such as `files` or `env`. Agents accept no more as the secrets of a task.
+/// Maximum size of the texts of one section, such as `files` or `env`. Agents accept no more as the
+/// secrets of a task.
 const BYTES_MAX: usize = 512 << 10;
 
 /// The texts of one section.

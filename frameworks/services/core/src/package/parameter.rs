@@ -8,7 +8,8 @@ use serde_json::Value;
 
 use crate::{Error, ValueError};
 
-/// Maximum size of a set of values as JSON. Each node stores its own settings in the service's record.
+/// Maximum size of a set of values as JSON. Each node stores its own settings in the service's
+/// record.
 const VALUES_BYTES_MAX: usize = 4096;
 
 /// Values of parameters by name.
@@ -55,7 +56,8 @@ impl Parameter {
         self.fixed || self.r#type == ParameterType::Password
     }
 
-    /// Converts a value to the parameter's type, and checks it. The command line sends all values as text.
+    /// Converts a value to the parameter's type, and checks it. The command line sends all values
+    /// as text.
     pub(crate) fn accept(&self, given: &Value) -> Result<Value, ValueError> {
         let text = text_of(given);
         let value = match self.r#type {

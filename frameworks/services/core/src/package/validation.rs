@@ -238,7 +238,8 @@ impl<'a> Place<'a> {
         self.variables(expression.map(|expression| expression.undeclared_variables(true)))
     }
 
-    /// Checks the names in a template that cannot be rendered in advance, because it may depend on outputs.
+    /// Checks the names in a template that cannot be rendered in advance, because it may depend on
+    /// outputs.
     fn variables(
         &self,
         names: Result<impl IntoIterator<Item = String>, minijinja::Error>,

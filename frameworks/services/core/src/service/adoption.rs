@@ -1,4 +1,5 @@
-//! Ends a hold: the unknown tasks become the pods of their nodes, and a rolling update replaces them.
+//! Ends a hold: the unknown tasks become the pods of their nodes, and a rolling update replaces
+//! them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +18,8 @@ use crate::{AdoptionError, Error, Values};
 pub type Executor = v1::master::response::get_executors::Executor;
 
 impl Service {
-    /// Ends the hold. Keeps every node that may have data, even if the parameters ask for fewer nodes.
+    /// Ends the hold. Keeps every node that may have data, even if the parameters ask for fewer
+    /// nodes.
     pub(crate) fn adopt(
         &mut self,
         executors: &[Executor],
@@ -146,7 +148,8 @@ impl Service {
         Ok(Node::new(kind, index, Mode::Restart, Values::new()))
     }
 
-    /// Gives the ports of a pod their names. Automatic ports were chosen in the order of their names, from the top.
+    /// Gives the ports of a pod their names. Automatic ports were chosen in the order of their
+    /// names, from the top.
     fn name_ports(&self, node: &Node, pod: &v1::ExecutorInfo) -> BTreeMap<String, u16> {
         let ranges = Resources::from_proto(&pod.resources).unwrap_or_default().ports();
         let numbers = ranges.iter().flat_map(|(first, last)| first..=last);

@@ -14,7 +14,8 @@ use crate::node::Volume;
 const AUDIT_INTERVAL: Duration = Duration::from_secs(15);
 
 impl Service {
-    /// Repeats the calls whose effects are outstanding. A service whose nodes all run sets no timer.
+    /// Repeats the calls whose effects are outstanding. A service whose nodes all run sets no
+    /// timer.
     pub(super) fn audit(&mut self, cx: &mut Context) {
         let calls = self.outstanding_calls();
         if calls.is_empty() {

@@ -19,16 +19,19 @@ impl Service {
         now: Now,
     ) {
         let Some(node) = self.nodes.get(name) else { return };
-        // The agent ends all tasks of a pod whose volume is overfull, in any order, and even while they are being killed.
+        // The agent ends all tasks of a pod whose volume is overfull, in any order, and even while
+        // they are being killed.
         let is_overfull = status.reason() == Reason::ContainerLimitationDisk;
         let has_crashed = task.role != TaskRole::Hook
             && !task.is_killed
             && status.state() == TaskState::TaskFailed;
         for plan in &mut self.plans {
-            // Servers may restart by themselves during a recovery, or during the hooks of an operation.
+            // Servers may restart by themselves during a recovery, or during the hooks of an
+            // operation.
             let origin = plan.header.origin;
             let expects_servers = origin.is_package() && origin != Origin::Recovery;
-            // The agent measures volumes at intervals, so the task that filled the volume may have ended.
+            // The agent measures volumes at intervals, so the task that filled the volume may have
+            // ended.
             let was_here = expects_servers && node.latest_plan == Some(plan.header.id);
             let culprit = plan.steps_mut().filter(|step| step.is_open()).find(|step| {
                 let is_here = node.tasks().any(|(id, _)| step.attempt.as_ref() == Some(id));

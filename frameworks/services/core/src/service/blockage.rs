@@ -9,7 +9,8 @@ use super::Service;
 use super::offers::Need;
 use crate::context::{Context, Services};
 
-/// The last two conditions only affect services that a version without the [ledger](crate::ledger) has stored.
+/// The last two conditions only affect services that a version without the [ledger](crate::ledger)
+/// has stored.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Blockage {
     #[error("launches are off, because the scheduler runs with --no-launches")]
@@ -80,8 +81,8 @@ impl Service {
     }
 }
 
-/// Returns the names of the services whose roles do not fit into the FrameworkInfo. Services with tasks or volumes keep
-/// their places, and then the services with short roles.
+/// Returns the names of the services whose roles do not fit into the FrameworkInfo. Services with
+/// tasks or volumes keep their places, and then the services with short roles.
 pub(crate) fn unlisted(services: &Services) -> BTreeSet<String> {
     let mut services = Vec::from_iter(services.values());
     services.sort_by_cached_key(|service| (Reverse(service.holdings()), service.role().len()));

@@ -65,7 +65,8 @@ impl Service {
         self.of_type(kind).filter(|node| !node.is_leaving).count()
     }
 
-    /// Removes the highest indexes first. Before it adds nodes, it revokes the removals that have not begun.
+    /// Removes the highest indexes first. Before it adds nodes, it revokes the removals that have
+    /// not begun.
     fn scale(&mut self, kind: &str, count: usize) -> Result<(), Error> {
         let is_undecided =
             |node: &&mut Node| node.kind == kind && node.operation() != Some(Operation::Remove);
@@ -257,7 +258,8 @@ impl Service {
         for node in self.nodes.values_mut() {
             node.is_leaving &= removals.contains(&node.name);
         }
-        // Nodes that were added in the meantime can bring the count above its limit. The next update then removes a node.
+        // Nodes that were added in the meantime can bring the count above its limit. The next
+        // update then removes a node.
         let counts = self.counts()?;
         if self.definition.clone().set(&counts).is_ok() {
             self.definition.parameters.extend(counts);
@@ -265,9 +267,9 @@ impl Service {
         Ok(())
     }
 
-    /// Lets the steps that have passed their gates finish. If such a step has failed, or with `force`, its node is
-    /// started instead, so that `after_start` can undo the preparations for the stop. A server that has failed to start
-    /// is not awaited again.
+    /// Lets the steps that have passed their gates finish. If such a step has failed, or with
+    /// `force`, its node is started instead, so that `after_start` can undo the preparations for
+    /// the stop. A server that has failed to start is not awaited again.
     fn cancel(&mut self, plan: &mut Plan, force: bool) {
         if !plan.is_cancelled {
             self.cancel_rotation(&plan.header);

@@ -1,8 +1,9 @@
 //! Reacts to agents that are silent or shutting down.
 //!
-//! Silence only delays planned stops: a node is tied to its volume, so it gets no spare. A shutdown stops the machine's
-//! nodes without gates, because the machine does not wait for gates. The nodes keep their goals, and so start again with
-//! the next offer of their volumes. Only a leader that can hand over is drained instead.
+//! Silence only delays planned stops: a node is tied to its volume, so it gets no spare. A shutdown
+//! stops the machine's nodes without gates, because the machine does not wait for gates. The nodes
+//! keep their goals, and so start again with the next offer of their volumes. Only a leader that
+//! can hand over is drained instead.
 
 use std::time::Duration;
 
@@ -18,7 +19,8 @@ use crate::package::Hook;
 use crate::plan::{Origin, Plan, Step};
 use crate::{Operation, StepState};
 
-/// Time for a leader's hook `before_stop` in a shutdown. The stop must begin before the agent kills the node itself.
+/// Time for a leader's hook `before_stop` in a shutdown. The stop must begin before the agent kills
+/// the node itself.
 const HANDOVER_TIME: Duration = Duration::from_secs(8);
 
 impl Service {
@@ -31,7 +33,8 @@ impl Service {
         }
     }
 
-    /// Returns the reason why no server may stop, if a node that should run may be failing or leaving.
+    /// Returns the reason why no server may stop, if a node that should run may be failing or
+    /// leaving.
     pub(super) fn agent_obstacle(&self) -> Option<Obstacle> {
         let mut active =
             self.nodes.values().filter(|node| node.goal == Goal::Running || node.pod.is_some());
@@ -64,7 +67,8 @@ impl Service {
         }
     }
 
-    /// Drains a leader that can hand over, without a turn or a gate. Returns the time for which the node may keep running.
+    /// Drains a leader that can hand over, without a turn or a gate. Returns the time for which the
+    /// node may keep running.
     fn begin_handover(&mut self, name: &str, cx: &Context) -> Duration {
         let node = &self.nodes[name];
         let is_successor = |peer: &Node| peer.state() == NodeState::Ready;

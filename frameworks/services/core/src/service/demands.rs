@@ -1,6 +1,7 @@
 //! The offers that a service waits for, in the terms of the call DEMAND.
 //!
-//! The master rescinds the unused offers of other frameworks for these demands. Services never preempt.
+//! The master rescinds the unused offers of other frameworks for these demands. Services never
+//! preempt.
 
 use std::time::Duration;
 

@@ -9,7 +9,8 @@ use crate::records::encode;
 
 /// Room for the arguments of the unfinished plans, and for the history.
 const PLANS_BYTES: usize = 72 << 10;
-/// Least room for parameters, settings and releases, so that a usual update adds nothing to the footprint.
+/// Least room for parameters, settings and releases, so that a usual update adds nothing to the
+/// footprint.
 const CONFIGURATION_BYTES_MIN: usize = 32 << 10;
 /// Room for a node's volumes, pod and outputs, and for its steps in the unfinished plans.
 const NODE_BYTES: usize = 8 << 10;

@@ -1,7 +1,8 @@
-//! Holds a service after the masters were restored from a backup, because its record may lack running tasks.
+//! Holds a service after the masters were restored from a backup, because its record may lack
+//! running tasks.
 //!
-//! A held service kills, launches, unreserves and schedules nothing. It resumes by itself if its tasks match the
-//! record. Otherwise an operator adopts the tasks; see `adoption`.
+//! A held service kills, launches, unreserves and schedules nothing. It resumes by itself if its
+//! tasks match the record. Otherwise an operator adopts the tasks; see `adoption`.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -66,7 +67,8 @@ impl Service {
         }
     }
 
-    /// Returns whether a volume that no node has may belong to a node that is newer than the backup.
+    /// Returns whether a volume that no node has may belong to a node that is newer than the
+    /// backup.
     pub(super) fn is_newer_than_backup(&self, volume: VolumeId) -> bool {
         let serial = u64::from(volume.serial);
         self.restore.as_ref().is_some_and(|restore| restore.lost_serials.contains(&serial))
@@ -102,7 +104,8 @@ impl Service {
         self.restore.as_ref().is_some_and(is_lost) && !is_superseded
     }
 
-    /// Resumes a service whose tasks match its record. Kills the unknown tasks of a service that the user has deleted.
+    /// Resumes a service whose tasks match its record. Kills the unknown tasks of a service that
+    /// the user has deleted.
     pub(super) fn review_hold(&mut self, cx: &mut Context) {
         if !self.is_held() {
             for id in std::mem::take(&mut self.session.inventory).strays.keys() {
@@ -181,7 +184,8 @@ impl Service {
     }
 }
 
-/// Returns whether the plan has yet to stop a node. The user may have cancelled such a plan after the backup.
+/// Returns whether the plan has yet to stop a node. The user may have cancelled such a plan after
+/// the backup.
 fn stops_nodes(plan: &Plan) -> bool {
     plan.steps().any(|step| step.is_open() && step.operation.is_some_and(Operation::stops))
 }

@@ -1,4 +1,5 @@
-//! The tasks of hooks and of the package's plans: where they run, what they see, and what their results mean.
+//! The tasks of hooks and of the package's plans: where they run, what they see, and what their
+//! results mean.
 
 use std::time::Duration;
 
@@ -20,7 +21,8 @@ use crate::{Error, Operation, PackageError, ValueError};
 /// Pause before a task is repeated. A gate often starts a JVM, which costs seconds of CPU time.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// Bound of an output's nesting. The JSON parser must be able to read the record that contains the output.
+/// Bound of an output's nesting. The JSON parser must be able to read the record that contains the
+/// output.
 const OUTPUT_DEPTH_MAX: usize = 100;
 
 /// The end of a task, with its last line of output or the agent's message.
@@ -66,7 +68,8 @@ impl Service {
         }
         if let Some(kind) = &invocation.task.each {
             let mut nodes = self.candidates(kind, &invocation, plan, step, cx)?;
-            // A server on a draining agent still checks passwords, so their plans wait until it has stopped.
+            // A server on a draining agent still checks passwords, so their plans wait until it has
+            // stopped.
             let awaits_drains = self.password_of(plan).is_some();
             let is_present = |node: &&Node| {
                 node.goal != Goal::Maintenance && (awaits_drains || !cx.is_draining(node))
@@ -219,13 +222,15 @@ impl Service {
     ) -> Result<(Sizes, Blueprint), Error> {
         let sizes = self.applied_sizes(host, &cx.services)?;
         let (applied, applied_host) = self.as_applied(host);
-        // The task comes from the newest package, and needs the scripts and parameters of that package.
+        // The task comes from the newest package, and needs the scripts and parameters of that
+        // package.
         let is_same_package = applied.package.hash == self.definition.package.hash;
         let (definition, host) =
             if is_same_package { (&applied, &applied_host) } else { (&self.definition, host) };
         let scope = self.task_scope_of(definition, plan, step, Some(host), cx);
         let (_, mut setup) = self.render(definition, host, &scope, cx)?;
-        // A gate can thus refuse a new secret before the node stops, and an update can replace a deleted secret.
+        // A gate can thus refuse a new secret before the node stops, and an update can replace a
+        // deleted secret.
         if step.actions.iter().any(|action| matches!(action, Action::ApplyRelease)) {
             setup.secrets = self.definition.secret_files();
         }

@@ -27,7 +27,8 @@ impl Service {
                 continue;
             }
             for name in &parameter.inherit {
-                // Comparing the values would let a caller test guesses before its permissions are checked.
+                // Comparing the values would let a caller test guesses before its permissions are
+                // checked.
                 if changes.contains_key(name) {
                     return Err(Error::Parameter(name.clone(), ValueError::Inherited(source)));
                 }
@@ -48,7 +49,8 @@ impl Service {
         Ok(inherited)
     }
 
-    /// Checks the rules with the real endpoints of the joined services. A rehearsal only has samples.
+    /// Checks the rules with the real endpoints of the joined services. A rehearsal only has
+    /// samples.
     pub(crate) fn check_join(&self, services: &Services) -> Result<(), Error> {
         if self.joins().is_empty() {
             return Ok(());

@@ -81,7 +81,8 @@ impl Service {
         plans.flat_map(|plan| plan.steps().map(|step| (&plan.header, step))).nth(index)
     }
 
-    /// Launches a group in the node's pod, or in a new pod. Returns the id of the first task if the group fits.
+    /// Launches a group in the node's pod, or in a new pod. Returns the id of the first task if the
+    /// group fits.
     fn launch(
         &mut self,
         name: &str,
@@ -98,7 +99,8 @@ impl Service {
         let node = self.nodes.get_mut(name)?;
         let (pod, tasks) = match fitted {
             Ok(fitted) => fitted,
-            // The reserved resources of the previous hook arrive with a later offer, so this is no shortage.
+            // The reserved resources of the previous hook arrive with a later offer, so this is no
+            // shortage.
             Err(_) if !offer.has_reservation(volume) && !has_hook(node) => return None,
             Err(mismatches) => {
                 node.rejections.record(pool.agent(), mismatches);
@@ -117,7 +119,8 @@ impl Service {
         first
     }
 
-    /// Takes the resources of a group from `pool`. Returns the pod with the new tasks, and their descriptions.
+    /// Takes the resources of a group from `pool`. Returns the pod with the new tasks, and their
+    /// descriptions.
     fn fit_group(
         &self,
         node: &Node,
@@ -143,8 +146,8 @@ impl Service {
                 Pod { executor, fingerprint: node.applied.fingerprint, ..Pod::default() }
             }
         };
-        // DNS would otherwise list a task under its name, which begins with the service and can thus end with the name of
-        // another service.
+        // DNS would otherwise list a task under its name, which begins with the service and can
+        // thus end with the name of another service.
         let discovery = v1::DiscoveryInfo {
             visibility: v1::discovery_info::Visibility::Framework as i32,
             name: Some(format!("{}.{}", node.name, self.name())),

@@ -33,8 +33,9 @@ impl Service {
         );
     }
 
-    /// Gives each type's name to the latest claimant whose agent answers. Without such a node the name stays where it is:
-    /// a server with a failed check or a silent agent often still leads, and then no peer takes over.
+    /// Gives each type's name to the latest claimant whose agent answers. Without such a node the
+    /// name stays where it is: a server with a failed check or a silent agent often still leads,
+    /// and then no peer takes over.
     fn assign_leader_names(&mut self) {
         let holders = self.nodes.values().filter(|node| keeps_leader_name(node));
         let held_types = BTreeSet::from_iter(holders.map(|node| &node.kind));
@@ -61,7 +62,8 @@ impl Service {
     }
 }
 
-/// Returns whether the node has the leader's name, and its server has neither ended nor denied that it leads.
+/// Returns whether the node has the leader's name, and its server has neither ended nor denied that
+/// it leads.
 fn keeps_leader_name(node: &Node) -> bool {
     let Some(pod) = &node.pod else { return false };
     pod.has_leader_name && pod.server().is_some() && pod.readiness != Readiness::Ready

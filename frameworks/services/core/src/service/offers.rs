@@ -15,7 +15,8 @@ use crate::ids::{OperationId, VolumeId, VolumeOperation};
 use crate::node::{Goal, Node};
 use crate::plan::{Origin, Shortage, Step};
 
-/// Time for which the master keeps back resources that the service cannot use. A new need revives the offers.
+/// Time for which the master keeps back resources that the service cannot use. A new need revives
+/// the offers.
 pub(crate) const REFUSAL: Duration = Duration::from_secs(30);
 
 /// Number of reservations and launches that keeps an ACCEPT within the master's limits.
@@ -133,7 +134,8 @@ impl Service {
         let mut needs = BTreeSet::new();
         for node in self.nodes.values() {
             needs.extend(need_of_node(node, cx));
-            // A node that keeps crashing gets the newest release without a step, but only with room for that release.
+            // A node that keeps crashing gets the newest release without a step, but only with room
+            // for that release.
             let lacks_room = node.room != Some(self.releases.newest);
             if node.goal == Goal::Running && lacks_room && self.may_advance(node) {
                 needs.insert(Need::Room { node: node.name.clone() });
@@ -207,7 +209,8 @@ impl Service {
         let owners = pool.owners(&cx.first_framework_id());
         let volumes: BTreeSet<VolumeId> = owners.iter().flat_map(|id| id.parse()).collect();
         let service = self.definition.id;
-        // The offer can also have the volumes of a service whose role is a parent of this service's role.
+        // The offer can also have the volumes of a service whose role is a parent of this service's
+        // role.
         for id in volumes.iter().filter(|id| service.owns(**id)) {
             if self.is_held() {
                 let agent = pool.agent().as_ref().clone();

@@ -1,7 +1,8 @@
 //! Changes passwords.
 //!
-//! A password is part of a system's data, so all releases share its value. A request only stores a [`Rotation`]. The
-//! plan is derived from that record, and the new password is published when the plan has succeeded.
+//! A password is part of a system's data, so all releases share its value. A request only stores a
+//! [`Rotation`]. The plan is derived from that record, and the new password is published when the
+//! plan has succeeded.
 
 use std::sync::Arc;
 
@@ -16,7 +17,8 @@ use crate::pod::TaskRole;
 use crate::{Error, PasswordError, StepState, Values};
 
 impl Service {
-    /// Begins to set the passwords in `new`, and to remove the old values of the passwords in `retired`.
+    /// Begins to set the passwords in `new`, and to remove the old values of the passwords in
+    /// `retired`.
     pub(crate) fn change_passwords(
         &mut self,
         new: &Values,
@@ -122,8 +124,9 @@ impl Service {
         }
     }
 
-    /// Adapts the `definition` of a starting server whose step in a password's plan is still to come. That plan may wait
-    /// for a long update, during which clients and peers still use the earlier password.
+    /// Adapts the `definition` of a starting server whose step in a password's plan is still to
+    /// come. That plan may wait for a long update, during which clients and peers still use the
+    /// earlier password.
     pub(super) fn postpone_rotations(&self, definition: &mut Definition, node: &str) {
         for plan in &self.plans {
             if let Some(name) = self.password_of(&plan.header)
@@ -134,7 +137,8 @@ impl Service {
         }
     }
 
-    /// Returns whether a hook has yet to end. The task of a cancelled change could still set its password.
+    /// Returns whether a hook has yet to end. The task of a cancelled change could still set its
+    /// password.
     pub(super) fn is_running_hook(&self) -> bool {
         let mut tasks = self.nodes.values().flat_map(Node::tasks);
         tasks.any(|(_, task)| task.role == TaskRole::Hook && !task.is_unreachable)
@@ -163,7 +167,8 @@ impl Service {
         }
     }
 
-    /// Applies the cancellation of a plan. Some nodes may have the new password already, so another run removes it.
+    /// Applies the cancellation of a plan. Some nodes may have the new password already, so another
+    /// run removes it.
     pub(super) fn cancel_rotation(&mut self, plan: &Header) {
         let Some(name) = self.password_of(plan).cloned() else { return };
         if let Some(rotation) = self.definition.rotations.get_mut(&name) {
@@ -175,7 +180,8 @@ impl Service {
         }
     }
 
-    /// Undoes the changes that have not published their passwords. Returns whether there was such a change.
+    /// Undoes the changes that have not published their passwords. Returns whether there was such a
+    /// change.
     pub(crate) fn roll_back_rotations(&mut self) -> bool {
         let mut is_unfinished = false;
         for (name, plan) in self.definition.package.password_plans() {

@@ -19,7 +19,8 @@ pub(super) const MAINTENANCE_LEAD: Duration = Duration::from_secs(300);
 type Ports = BTreeMap<String, u16>;
 
 impl Service {
-    /// Reserves a new volume on the least crowded agent. If the node has a volume, the new volume is its replacement.
+    /// Reserves a new volume on the least crowded agent. If the node has a volume, the new volume
+    /// is its replacement.
     pub(super) fn reserve_volume(
         &mut self,
         name: &str,
@@ -49,7 +50,8 @@ impl Service {
             }
             if mismatches.is_empty() {
                 let pod = launch::pod_demand(self.role(), &sizes, ports.values().copied());
-                // On its own agent, the node takes its ports and other resources along when it has stopped.
+                // On its own agent, the node takes its ports and other resources along when it has
+                // stopped.
                 let demand = if node.agent() == Some(&agent.id) {
                     Demand { role: pod.role, volumes: pod.volumes, ..Demand::default() }
                 } else {
@@ -98,7 +100,8 @@ impl Service {
         true
     }
 
-    /// A replacement can move a node to an agent that has room for an update. No replacement is smaller than the data.
+    /// A replacement can move a node to an agent that has room for an update. No replacement is
+    /// smaller than the data.
     pub(super) fn sizes_for_new_volume(&self, node: &Node, cx: &Context) -> Result<Sizes, Error> {
         let mut sizes = if node.volume.is_some() && !self.releases.is_cancelled {
             self.newest_sizes(node, &cx.services)?
@@ -143,8 +146,8 @@ impl Service {
     }
 }
 
-/// A replacement needs the same ports on another agent. So this prefers ports that no other node has `taken`, and
-/// begins with the highest port, whereas other frameworks begin with the lowest.
+/// A replacement needs the same ports on another agent. So this prefers ports that no other node
+/// has `taken`, and begins with the highest port, whereas other frameworks begin with the lowest.
 fn choose_ports(
     wanted: &BTreeMap<String, Option<u16>>,
     pool: &OfferPool,

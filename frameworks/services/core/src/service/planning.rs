@@ -19,7 +19,8 @@ const RECOVERY_DELAY_MIN: Duration = Duration::from_secs(1);
 const PHASE_NAME_CHARS_MAX: usize = 40;
 
 impl Service {
-    /// Plans all steps that the definition needs. They supersede the steps that have not passed their gates.
+    /// Plans all steps that the definition needs. They supersede the steps that have not passed
+    /// their gates.
     pub(super) fn plan_configuration(&mut self) {
         let earlier =
             self.plans.extract_if(.., |plan| plan.header.origin == Origin::Configuration).last();
@@ -124,7 +125,8 @@ impl Service {
             .ok_or_else(|| Error::unknown("plan", name, package.spec.plans.keys()))?;
         let arguments = complete(&spec.parameters, arguments)?;
         let is_same = |plan: &Plan| plan.header.origin.is_package() && plan.header.name == name;
-        // A sequel starts over, because it must cover the latest operation. A user's request overrides the schedule.
+        // A sequel starts over, because it must cover the latest operation. A user's request
+        // overrides the schedule.
         let is_replaced = |plan: &Plan| {
             if plan.steps().any(|step| step.has_killed_node) {
                 return origin == Origin::Manual;
@@ -221,7 +223,8 @@ impl Service {
         Header { id: self.next_serial(), name: name.to_owned(), origin, ..Header::default() }
     }
 
-    /// Returns one phase for each type that has selected nodes, or a single phase for `deploy_together`.
+    /// Returns one phase for each type that has selected nodes, or a single phase for
+    /// `deploy_together`.
     fn phases(&self, work: Work, is_selected: impl Fn(&Node) -> bool) -> Vec<Phase> {
         let package = &self.definition.package;
         if package.spec.deploy_together && work.operation() == Some(Operation::Deploy) {

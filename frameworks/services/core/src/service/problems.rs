@@ -35,7 +35,8 @@ impl Service {
         problems
     }
 
-    /// A node may be down during its own step or before its first start, if nothing is wrong and other nodes serve.
+    /// A node may be down during its own step or before its first start, if nothing is wrong and
+    /// other nodes serve.
     fn is_unexpectedly_down(&self, node: &Node) -> bool {
         match node.state() {
             NodeState::Ready | NodeState::Stopped | NodeState::Unknown => false,

@@ -12,7 +12,8 @@ use crate::{PackageError, ParameterType};
 const CLIENT_PASSWORD: &str = "password";
 
 impl Service {
-    /// Returns the values by role and reference. Addresses are incomplete until the first deployment has ended.
+    /// Returns the values by role and reference. Addresses are incomplete until the first
+    /// deployment has ended.
     pub(crate) fn references(
         &self,
         services: &Services,
@@ -25,7 +26,8 @@ impl Service {
         let masked = self.endpoints(services, false)?.endpoints;
         for (endpoint, value) in self.endpoints(services, true)?.endpoints {
             let reference = format!("{SERVICE_SCHEME}{}/{endpoint}", self.name());
-            // An endpoint that withholds its password is empty, but its name would look like a leak.
+            // An endpoint that withholds its password is empty, but its name would look like a
+            // leak.
             let mut passwords = self.definition.package.parameters_of(ParameterType::Password);
             let is_public = masked.get(&endpoint) == Some(&value)
                 && passwords.all(|(name, _)| *name != endpoint);

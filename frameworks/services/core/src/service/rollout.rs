@@ -1,4 +1,5 @@
-//! Decides which release each node runs. A node keeps its release until its own step of an update begins.
+//! Decides which release each node runs. A node keeps its release until its own step of an update
+//! begins.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,7 +12,8 @@ use crate::plan::{Origin, Plan};
 use crate::release::{AppliedRelease, Release, Releases};
 use crate::{Error, Package, StepState, Values};
 
-/// Maximum number of releases in a service's record. Only unfinished updates leave more than three releases.
+/// Maximum number of releases in a service's record. Only unfinished updates leave more than three
+/// releases.
 const RELEASES_MAX: usize = 16;
 
 impl Service {
@@ -70,7 +72,8 @@ impl Service {
         }
     }
 
-    /// Completes a record from a version without releases. Its nodes can only restart with the definition.
+    /// Completes a record from a version without releases. Its nodes can only restart with the
+    /// definition.
     pub(crate) fn add_first_release(&mut self) {
         if !self.releases.by_number.is_empty() {
             return;
@@ -97,7 +100,8 @@ impl Service {
         self.prune_releases();
     }
 
-    /// A stopped or drained node cannot try the release, so a peer with the same settings stands in for that node.
+    /// A stopped or drained node cannot try the release, so a peer with the same settings stands in
+    /// for that node.
     fn works_with_newest_release(&self) -> bool {
         let works = |node: &Node| node.applied.has_worked && !node.is_outdated();
         let is_away = |node: &Node| {
@@ -124,7 +128,8 @@ impl Service {
         }
     }
 
-    /// Returns whether the node may get the newest release without a step, provided that it has room.
+    /// Returns whether the node may get the newest release without a step, provided that it has
+    /// room.
     pub(super) fn may_advance(&self, node: &Node) -> bool {
         if !node.is_outdated() || self.releases.is_cancelled {
             return false;
@@ -170,7 +175,8 @@ impl Service {
         self.plans.iter().find(|plan| plan.header.origin == Origin::Configuration)
     }
 
-    /// Gives the new nodes a release while the update is cancelled: the stable release, if it can describe them.
+    /// Gives the new nodes a release while the update is cancelled: the stable release, if it can
+    /// describe them.
     fn assign_stable_release(&mut self) {
         let is_new = |node: &&Node| node.is_blank() && node.volume.is_none();
         for mut node in Vec::from_iter(self.nodes.values().filter(is_new).cloned()) {
@@ -196,7 +202,8 @@ impl Service {
         Some(AppliedRelease { fingerprint, volume_mb: sizes.volume_mb.to_f64(), ..applied })
     }
 
-    /// Refuses new settings for the nodes `names` if the new release would continue a cancelled update on other nodes.
+    /// Refuses new settings for the nodes `names` if the new release would continue a cancelled
+    /// update on other nodes.
     pub(super) fn check_not_cancelled(&self, names: &BTreeSet<String>) -> Result<(), Error> {
         let mut others = self.nodes.values().filter(|node| !names.contains(&node.name));
         if self.releases.is_cancelled && others.any(Node::is_outdated) {
@@ -210,7 +217,8 @@ impl Service {
         self.releases.prune(applied);
     }
 
-    /// Returns whether running nodes lack the newest release, although no update is planned or cancelled.
+    /// Returns whether running nodes lack the newest release, although no update is planned or
+    /// cancelled.
     pub(super) fn needs_update(&self) -> bool {
         let is_left_behind =
             |node: &Node| node.goal == Goal::Running && node.is_outdated() && !node.is_leaving;
@@ -219,8 +227,8 @@ impl Service {
             && self.nodes.values().any(is_left_behind)
     }
 
-    /// Prepares the return to the last release that worked. Returns its package and its parameters, with the present
-    /// numbers of nodes.
+    /// Prepares the return to the last release that worked. Returns its package and its parameters,
+    /// with the present numbers of nodes.
     pub(crate) fn begin_rollback(&mut self) -> Result<(Arc<Package>, Values), Error> {
         let is_unfinished = |node: &Node| node.is_outdated() || node.is_on_trial();
         let has_failed = self.update_plan().is_some_and(|plan| plan.has(StepState::Failed));

@@ -17,7 +17,8 @@ impl Service {
         Ok(())
     }
 
-    /// Removes the node `name`, unless a change or a fault may have distorted the package's measurements.
+    /// Removes the node `name`, unless a change or a fault may have distorted the package's
+    /// measurements.
     pub(super) fn scale_down(&mut self, name: &str) -> Result<(), Error> {
         let is_steady = |node: &Node| node.state() == NodeState::Ready && !node.is_leaving;
         if self.session.is_changing || !self.nodes.values().all(is_steady) {

@@ -33,7 +33,8 @@ impl Schedule {
         Schedule { cron, ..Schedule::default() }
     }
 
-    /// Returns whether a run is due. The next run is computed from the present, so missed runs collapse into one run.
+    /// Returns whether a run is due. The next run is computed from the present, so missed runs
+    /// collapse into one run.
     fn advance(&mut self, now_ms: i64) -> bool {
         let is_due = self.next_unix_ms.is_some_and(|next| next <= now_ms);
         let has_clock_returned = self.computed_unix_ms.is_none_or(|computed| now_ms < computed);

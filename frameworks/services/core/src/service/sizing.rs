@@ -1,7 +1,8 @@
 //! Fits the reservation and the volume of a node to the sizes of its release.
 //!
-//! An update reserves the additional resources while the old server runs. The volume grows between the old pod and the
-//! new pod. Surplus is freed only after the update, so that a rollback needs no new resources.
+//! An update reserves the additional resources while the old server runs. The volume grows between
+//! the old pod and the new pod. Surplus is freed only after the update, so that a rollback needs no
+//! new resources.
 
 use mezzo_toolkit::{Demand, OfferPool, OwnedVolume};
 
@@ -14,7 +15,8 @@ use crate::plan::Origin;
 use crate::pod::TaskRole;
 use crate::{Error, launch};
 
-/// Number of attempts to enlarge a volume. The master may refuse, and the node must then start anyway.
+/// Number of attempts to enlarge a volume. The master may refuse, and the node must then start
+/// anyway.
 const GROWTH_ATTEMPTS_MAX: u32 = 5;
 
 impl Service {
@@ -57,7 +59,8 @@ impl Service {
         grows && node.room != Some(self.releases.newest)
     }
 
-    /// Returns whether a step of an update must wait for resources. Notes that the update may leave a surplus.
+    /// Returns whether a step of an update must wait for resources. Notes that the update may leave
+    /// a surplus.
     pub(super) fn lacks_room(&mut self, name: &str, cx: &Context) -> Result<bool, Error> {
         let node = &self.nodes[name];
         let (old, new) = self.applied_and_newest_reservations(node, &cx.services)?;
@@ -68,7 +71,8 @@ impl Service {
         Ok(is_missing)
     }
 
-    /// Returns whether this draft asks for a larger volume than the service `old` has or has asked for.
+    /// Returns whether this draft asks for a larger volume than the service `old` has or has asked
+    /// for.
     pub fn enlarges_volumes_of(&self, old: &Service) -> bool {
         self.nodes.values().any(|node| {
             let Some(before) = old.nodes.get(&node.name) else { return false };
@@ -78,7 +82,8 @@ impl Service {
         })
     }
 
-    /// Reserves the additional resources for the newest release. The next offer confirms the reservation.
+    /// Reserves the additional resources for the newest release. The next offer confirms the
+    /// reservation.
     pub(super) fn reserve_room(
         &mut self,
         name: &str,
@@ -121,7 +126,8 @@ impl Service {
         Ok(needed.beyond(&used, &ports, &owned_volumes(node)))
     }
 
-    /// Completes the reservation of a node without a pod. Returns whether the offer can start the next pod.
+    /// Completes the reservation of a node without a pod. Returns whether the offer can start the
+    /// next pod.
     pub(super) fn fit_reservation(
         &mut self,
         name: &str,
@@ -154,7 +160,8 @@ impl Service {
             _ => {}
         }
         demand.volumes.clear();
-        // A node that has worked may start with an incomplete reservation. The launch reports a shortage.
+        // A node that has worked may start with an incomplete reservation. The launch reports a
+        // shortage.
         let _ = offer.pool.reserve_more(&demand, &owner);
         Ok(true)
     }

@@ -10,7 +10,8 @@ use crate::node::Mode;
 use crate::package::Hook;
 use crate::plan::Step;
 
-/// Number of failed starts of a new node. Such a node may exit until its peers are up, and this allows three minutes.
+/// Number of failed starts of a new node. Such a node may exit until its peers are up, and this
+/// allows three minutes.
 const FIRST_START_FAILURES_MAX: u32 = 8;
 
 /// Times within which a running server must be ready. A new node may have to copy its data first.
@@ -26,7 +27,8 @@ pub(super) enum StartError {
 }
 
 impl Service {
-    /// Checks the server for which the step's next action waits. The node keeps trying after an error.
+    /// Checks the server for which the step's next action waits. The node keeps trying after an
+    /// error.
     pub(super) fn check_start(&mut self, step: &Step, cx: &Context) -> Result<(), StartError> {
         let Some(node) = self.nodes.get_mut(&step.node) else { return Ok(()) };
         let is_awaited = match step.actions.front() {

@@ -49,7 +49,8 @@ impl Service {
         }
     }
 
-    /// Returns the used service that must be deployed before this service, or whose record is unreadable.
+    /// Returns the used service that must be deployed before this service, or whose record is
+    /// unreadable.
     pub(super) fn awaited_service(&self, services: &Services) -> Option<&str> {
         self.uses().find(|name| match services.get(*name) {
             Some(used) => !self.is_deployed && !used.is_deployed,
@@ -117,7 +118,8 @@ impl Service {
         format!(" ({ready} of {} nodes ready)", self.nodes.len())
     }
 
-    /// Names the alternatives to the package's registry if the containers of a new service cannot be created.
+    /// Names the alternatives to the package's registry if the containers of a new service cannot
+    /// be created.
     fn image_hint(&self) -> Option<String> {
         let applies = self.session.has_failed_launch
             && !self.is_deployed
@@ -129,7 +131,8 @@ impl Service {
         ))
     }
 
-    /// Suggests the profile `dev` if a new service does not fit the only agent. That profile clears `placement`.
+    /// Suggests the profile `dev` if a new service does not fit the only agent. That profile clears
+    /// `placement`.
     fn single_agent_hint(&self) -> Option<String> {
         let unplaced = self.nodes.values().filter(|node| node.location().is_none());
         let applies = !self.is_deployed

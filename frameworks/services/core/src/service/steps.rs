@@ -110,7 +110,8 @@ impl Service {
                 let is_missing = self.lacks_room(&step.node, cx)?;
                 await_reservation(step, Shortage::Room, is_missing)
             }
-            // A later update may need more than the step has reserved. That update gets its own step.
+            // A later update may need more than the step has reserved. That update gets its own
+            // step.
             (Action::ApplyRelease, Some(_)) => match self.lacks_room(&step.node, cx)? {
                 true => Progress::Done,
                 false => self.change_node(action, plan, step),
@@ -156,7 +157,8 @@ impl Service {
         Progress::Done
     }
 
-    /// Allows one planned stop at a time. The nodes of one agent count as one stop during its maintenance.
+    /// Allows one planned stop at a time. The nodes of one agent count as one stop during its
+    /// maintenance.
     fn guard(&self, node: &Node, step: &Step) -> Option<Obstacle> {
         if node.is_unreachable() {
             return Some(Obstacle::Unreachable(node.name.clone()));
@@ -169,7 +171,8 @@ impl Service {
         {
             return Some(obstacle);
         }
-        // A node that is down restarts for its decommission, and so serves again by the time of its stop.
+        // A node that is down restarts for its decommission, and so serves again by the time of its
+        // stop.
         let is_disruptive = node.is_serving()
             || (step.operation == Some(Operation::Remove) && node.goal == Goal::Running);
         if is_disruptive && let Some(obstacle) = self.agent_obstacle() {
@@ -182,7 +185,8 @@ impl Service {
             None if other.goal == Goal::Maintenance && other.agent() != node.agent() => {
                 Some(Obstacle::Maintenance(other.name.clone()))
             }
-            // The step that has stopped the other node was interrupted, for example by a second replacement.
+            // The step that has stopped the other node was interrupted, for example by a second
+            // replacement.
             None if other.mode == Mode::Replace
                 || (other.goal == Goal::Held && !other.is_blank()) =>
             {
@@ -192,7 +196,8 @@ impl Service {
         })
     }
 
-    /// Checks the agents again just before a server stops, because the hooks after the gate can take hours.
+    /// Checks the agents again just before a server stops, because the hooks after the gate can
+    /// take hours.
     fn guard_stop(&self, node: &Node) -> Option<Obstacle> {
         if node.is_unreachable() {
             return Some(Obstacle::Unreachable(node.name.clone()));

@@ -133,7 +133,8 @@ impl Service {
         text[..text.floor_char_boundary(LINE_BYTES_MAX)].to_owned()
     }
 
-    /// Returns the passwords that tasks may know: those of the service, its plans and the services that it uses.
+    /// Returns the passwords that tasks may know: those of the service, its plans and the services
+    /// that it uses.
     fn passwords<'a>(&'a self, cx: &'a Context) -> Vec<&'a str> {
         let spec = &self.definition.package.spec;
         let of_plans = self.plans.iter().filter_map(|Plan { header, .. }| {
@@ -147,7 +148,8 @@ impl Service {
             .collect()
     }
 
-    /// Returns the types that a deletion does not stop yet, because a later type may need them for a clean shutdown.
+    /// Returns the types that a deletion does not stop yet, because a later type may need them for
+    /// a clean shutdown.
     fn lingering_types(&self) -> Vec<String> {
         let types = &self.definition.package.types;
         let is_up = |node: &Node| node.pod.is_some() && !node.is_unreachable();
@@ -213,7 +215,8 @@ fn has_vanished(status: &v1::TaskStatus) -> bool {
         && matches!(status.state(), TaskState::TaskUnknown | TaskState::TaskGone)
 }
 
-/// Returns whether a command reported an error or exceeded a limit, and so would probably fail again.
+/// Returns whether a command reported an error or exceeded a limit, and so would probably fail
+/// again.
 fn has_failed_by_itself(status: &v1::TaskStatus) -> bool {
     let exit_code = status.termination.and_then(|termination| termination.exit_code);
     let is_over_limit = matches!(

@@ -1,7 +1,7 @@
 //! Decides which step may begin.
 //!
-//! One plan has the turn at a time, and gives it up between steps. Steps that stop nothing which serves need no turn,
-//! because the plan that has the turn may be waiting for them.
+//! One plan has the turn at a time, and gives it up between steps. Steps that stop nothing which
+//! serves need no turn, because the plan that has the turn may be waiting for them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,11 +18,13 @@ use crate::{Operation, StepState};
 /// Number of ended plans in the status.
 const HISTORY_MAX: usize = 20;
 
-/// Time after which a backup stops waiting for a step that runs no task. It exceeds the usual duration of a restart.
+/// Time after which a backup stops waiting for a step that runs no task. It exceeds the usual
+/// duration of a restart.
 const PATIENCE: Duration = Duration::from_secs(600);
 
 impl Service {
-    /// Returns true if a step or a plan has changed its state, so that another call may get further.
+    /// Returns true if a step or a plan has changed its state, so that another call may get
+    /// further.
     pub(super) fn advance_plans(&mut self, cx: &Context) -> bool {
         self.match_claims();
         self.session.is_changing =
@@ -48,7 +50,8 @@ impl Service {
         has_changed
     }
 
-    /// Restarts the steps whose nodes a replacement has taken over, and ends the claims of steps that are over.
+    /// Restarts the steps whose nodes a replacement has taken over, and ends the claims of steps
+    /// that are over.
     fn match_claims(&mut self) {
         let mut claimed = BTreeSet::new();
         for plan in &mut self.plans {
@@ -73,7 +76,8 @@ impl Service {
                     continue;
                 }
                 let was_committed = step.is_committed;
-                // A gate's result is outdated after a pause, and the reason for a stop can vanish while its gate runs.
+                // A gate's result is outdated after a pause, and the reason for a stop can vanish
+                // while its gate runs.
                 let is_at_gate = !was_committed && step.operation.is_some_and(Operation::stops);
                 if is_at_gate && (plan.is_paused || self.actions(&phase.work, step, cx).is_empty())
                 {
@@ -127,7 +131,8 @@ impl Service {
         let mut steps =
             Vec::from_iter(phase.steps.iter_mut().filter(|step| step.state == StepState::Pending));
         if phase.work.operation().is_some_and(Operation::stops) {
-            // Broken nodes go first, because they block the gates of the other nodes. The leader goes last.
+            // Broken nodes go first, because they block the gates of the other nodes. The leader
+            // goes last.
             steps.sort_by_key(|step| self.nodes.get(&step.node).and_then(Node::readiness));
         }
         if !phase.is_parallel {
@@ -218,8 +223,8 @@ impl Service {
     }
 }
 
-/// Returns the plan for which `plan` must wait. A sequel also waits for all planned changes. Backups and similar plans
-/// overtake a plan that is stuck.
+/// Returns the plan for which `plan` must wait. A sequel also waits for all planned changes.
+/// Backups and similar plans overtake a plan that is stuck.
 pub(super) fn blocker<'a>(plans: &'a [Plan], plan: &Plan) -> Option<&'a Plan> {
     let is_exhausted = plan.patience == Patience::Exhausted;
     let mut others = plans.iter().filter(|other| other.header.id != plan.header.id);

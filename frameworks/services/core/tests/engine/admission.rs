@@ -1,4 +1,5 @@
-//! The shares of roles, the master's limits, and the way out for services that are older than these limits.
+//! The shares of roles, the master's limits, and the way out for services that are older than these
+//! limits.
 
 use mezzo_services_core::api::{Changes, NodeAction, NodeSelection, PackageSource};
 use mezzo_services_core::{Command, Config, Effect, Error, Input, Package, Scheduler};
@@ -39,7 +40,8 @@ fn set(name: &str, value: impl Into<Value>) -> Command {
     Command::Update(Changes { parameters, ..Changes::default() })
 }
 
-/// Repeats `command` for new services until the scheduler refuses it. Returns the number of services and the refusal.
+/// Repeats `command` for new services until the scheduler refuses it. Returns the number of
+/// services and the refusal.
 fn fill(scheduler: &mut Scheduler, command: impl Fn(usize) -> Command) -> (usize, String) {
     let refusal = (0..300).find_map(|number| {
         let error = apply(scheduler, &format!("a{number}"), command(number)).err()?;

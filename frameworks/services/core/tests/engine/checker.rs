@@ -22,7 +22,8 @@ pub struct Checker {
     /// The nodes that have a step in a forced plan, and all nodes that ever had such a step.
     forced_nodes: BTreeSet<String>,
     ever_forced: BTreeSet<String>,
-    /// The commands of the plans that have killed a node, until the user repeats or cancels the plans.
+    /// The commands of the plans that have killed a node, until the user repeats or cancels the
+    /// plans.
     pub deadly: BTreeSet<String>,
     /// The versions with which a server was ready.
     pub working_versions: BTreeSet<u64>,
@@ -30,7 +31,8 @@ pub struct Checker {
     announced: BTreeSet<(String, u64)>,
     /// The version of each node's latest server.
     versions: BTreeMap<String, u64>,
-    /// The nodes that have lost a working version to a bad version, until the user gives up on them.
+    /// The nodes that have lost a working version to a bad version, until the user gives up on
+    /// them.
     pub spoiled: BTreeSet<String>,
     /// The size of each node's latest volume.
     sizes: BTreeMap<String, f64>,
@@ -213,7 +215,8 @@ impl Checker {
         self.tasks.insert(id.to_owned(), task);
     }
 
-    /// A node changes its version only as announced, and a bad version takes only one working node down.
+    /// A node changes its version only as announced, and a bad version takes only one working node
+    /// down.
     fn check_version(&mut self, node: &str, version: u64) {
         let is_bad = |version| version == BROKEN || version == CRASHING;
         if !is_bad(version) {

@@ -189,8 +189,8 @@ impl Cluster {
         self.report(id, if code == 0 { TaskFinished } else { TaskFailed });
     }
 
-    /// Ends the pod of the task `first` because its volume is overfull. The agent begins to kill the other tasks when
-    /// the first task has ended, but reports the limit for all tasks.
+    /// Ends the pod of the task `first` because its volume is overfull. The agent begins to kill
+    /// the other tasks when the first task has ended, but reports the limit for all tasks.
     pub fn overfill(&mut self, first: &str) {
         let pod = &self.tasks[first].pod;
         let others = self.tasks.iter().filter(|(id, task)| task.pod == *pod && *id != first);

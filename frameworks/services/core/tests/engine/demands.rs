@@ -1,4 +1,5 @@
-//! The demands that the scheduler states, and the rescinded offers that the demands of other frameworks cause.
+//! The demands that the scheduler states, and the rescinded offers that the demands of other
+//! frameworks cause.
 
 use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::task_status::Reason;

@@ -1,4 +1,5 @@
-//! Stored records of earlier versions. Each line of `records.jsonl` is a whole store. Never change or remove a line.
+//! Stored records of earlier versions. Each line of `records.jsonl` is a whole store. Never change
+//! or remove a line.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -94,7 +94,8 @@ fn act_on_plans(world: &mut World, force: bool) -> Result<(), Error> {
             let plans = world.status().plans;
             world.checker.forced_plans.extend(plans.iter().map(|plan| plan.id));
         }
-        // The node of an aborted step is like a crashed node, which only the package's gate considers.
+        // The node of an aborted step is like a crashed node, which only the package's gate
+        // considers.
         PlanAction::Cancel => world.checker.stopped.clear(),
         _ => {}
     }

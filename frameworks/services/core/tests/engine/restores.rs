@@ -5,7 +5,8 @@ use mezzo_services_core::{AdoptionError, Command, Error};
 
 use crate::world::{MANIFEST, Store, World, creation};
 
-/// Restores the backup, and checks that the scheduler leaves the cluster alone, also after a failover.
+/// Restores the backup, and checks that the scheduler leaves the cluster alone, also after a
+/// failover.
 #[track_caller]
 fn restore_and_hold(world: &mut World, backup: &Store) {
     let cluster_state = |world: &World| {

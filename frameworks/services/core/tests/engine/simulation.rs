@@ -12,7 +12,8 @@ const DISTURBANCES: usize = 14;
 
 const REPAIRS: usize = 100;
 
-/// The first seed with silent agents, shutdowns and failed checks. Lower seeds keep the runs that have found bugs.
+/// The first seed with silent agents, shutdowns and failed checks. Lower seeds keep the runs that
+/// have found bugs.
 const FIRST_MACHINE_SEED: u64 = 900;
 
 /// Seeds that have found bugs.
@@ -145,7 +146,8 @@ fn machine_fault(world: &mut World) {
     }
 }
 
-/// Returns whether a lost node will find a peer. Without a peer, the engine rightly waits for the user.
+/// Returns whether a lost node will find a peer. Without a peer, the engine rightly waits for the
+/// user.
 fn has_copies(world: &World) -> bool {
     world.cluster.tasks.values().filter(|task| task.status.check_status.is_some()).count() >= 5
 }

@@ -218,7 +218,8 @@ impl World {
         self.flush();
     }
 
-    /// Lets a second pass. Events arrive after the tasks have moved on, so the scheduler acts on old news.
+    /// Lets a second pass. Events arrive after the tasks have moved on, so the scheduler acts on
+    /// old news.
     pub fn tick(&mut self) {
         self.now = self.now.advanced(Duration::from_secs(1));
         self.scheduler.handle_timeout(self.now);

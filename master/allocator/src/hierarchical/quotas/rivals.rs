@@ -1,4 +1,5 @@
-//! The quota rules of preemption. A guarantee that two roles share through an ancestor settles nothing between them.
+//! The quota rules of preemption. A guarantee that two roles share through an ancestor settles
+//! nothing between them.
 
 use mezzo_types::ResourceName;
 
@@ -20,8 +21,9 @@ impl Quotas {
         self.applying_to(role).any(|(_, quota, _)| quota.preemptible)
     }
 
-    /// Returns the guarantee that the role and its ancestors have against the rival, or `None` if they have no guarantee
-    /// of the resource. The amount `unused` of the role's consumption does not count.
+    /// Returns the guarantee that the role and its ancestors have against the rival, or `None` if
+    /// they have no guarantee of the resource. The amount `unused` of the role's consumption does
+    /// not count.
     pub(in super::super) fn guarantee_against(
         &self,
         role: NodeId,
@@ -44,8 +46,8 @@ impl Quotas {
         (guarantee.total > 0).then_some(guarantee)
     }
 
-    /// Returns whether the role keeps its guarantees if it loses a container with `amounts` to the rival. A guarantee
-    /// does not protect a container that is larger than the whole guarantee.
+    /// Returns whether the role keeps its guarantees if it loses a container with `amounts` to the
+    /// rival. A guarantee does not protect a container that is larger than the whole guarantee.
     pub(in super::super) fn can_spare(
         &self,
         role: NodeId,

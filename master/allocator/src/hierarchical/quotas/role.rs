@@ -35,8 +35,8 @@ impl RoleQuota {
             self.unmet.change(&name, shortfall.saturating_sub(self.unmet_below.get(&name)).max(0));
         }
         let has_room = minimum.iter().any(|alternative| self.has_room(alternative));
-        // Only the role's own guarantee moves the role forward. Otherwise the idle guarantee of one sub-role would put
-        // the other sub-roles ahead of the whole cluster.
+        // Only the role's own guarantee moves the role forward. Otherwise the idle guarantee of one
+        // sub-role would put the other sub-roles ahead of the whole cluster.
         self.quota_priority = if !minimum.is_empty() && !has_room {
             QuotaPriority::Full
         } else if !self.consumed.covers(&self.guarantees) {
@@ -50,13 +50,15 @@ impl RoleQuota {
         extra.iter().all(|(name, needed)| self.remaining(&name).is_none_or(|left| left >= needed))
     }
 
-    /// Returns how much more of the resource the role may consume, or `None` if the resource has no limit.
+    /// Returns how much more of the resource the role may consume, or `None` if the resource has no
+    /// limit.
     pub(super) fn remaining(&self, name: &ResourceName) -> Option<i64> {
         let limit = self.quota.as_ref()?.limits.get(name)?.thousandths();
         Some(limit.saturating_sub(self.consumed.get(name)).max(0))
     }
 
-    /// Returns the part of the unmet guarantee that no sub-role is owed. Any framework below the role may take it.
+    /// Returns the part of the unmet guarantee that no sub-role is owed. Any framework below the
+    /// role may take it.
     pub(super) fn unassigned(&self, name: &ResourceName) -> i64 {
         self.unmet.get(name).saturating_sub(self.unmet_below.get(name))
     }

@@ -9,27 +9,31 @@ use super::super::quotas::QuotaPriority;
 use super::{Client, Kind, Node, NodeId, ROOT, RoleTree};
 use crate::Sorter;
 
-/// Expected maximum number of levels at which the role tree branches. Tree traversal keeps this many levels in a
-/// `SmallVec` without a heap allocation.
+/// Expected maximum number of levels at which the role tree branches. Tree traversal keeps this
+/// many levels in a `SmallVec` without a heap allocation.
 const LEVELS: usize = 4;
 
-/// The unique sort key of a role or framework among its siblings in the role tree. The sibling with the smallest rank
-/// gets the next offer.
+/// The unique sort key of a role or framework among its siblings in the role tree. The sibling with
+/// the smallest rank gets the next offer.
 ///
-/// The key consists of four 64-bit numbers, packed in pairs so that one comparison covers two numbers. That is faster,
-/// because every allocation compares about a dozen ranks, and their first numbers are usually equal.
+/// The key consists of four 64-bit numbers, packed in pairs so that one comparison covers two
+/// numbers. That is faster, because every allocation compares about a dozen ranks, and their first
+/// numbers are usually equal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rank {
     /// The primary sort key.
     ///
-    /// The upper 64 bits are the priority. Roles with an unmet quota guarantee come first, and roles at their quota
-    /// limit come last. In between, [`Sorter::Priority`] puts higher weights first.
+    /// The upper 64 bits are the priority. Roles with an unmet quota guarantee come first, and
+    /// roles at their quota limit come last. In between, [`Sorter::Priority`] puts higher weights
+    /// first.
     ///
-    /// The lower 64 bits are the dominant share. [`Sorter::Random`] uses a random number instead (`Node::turn`), which
-    /// shuffles the siblings. Either value is stored as the bits of a non-negative `f64`, which sort like the number.
+    /// The lower 64 bits are the dominant share. [`Sorter::Random`] uses a random number instead
+    /// (`Node::turn`), which shuffles the siblings. Either value is stored as the bits of a
+    /// non-negative `f64`, which sort like the number.
     pub(super) priority_and_share: u128,
-    /// Tie-breakers. The upper 64 bits are the number of allocations to the node so far, so that nodes with equal
-    /// shares take turns. The lower 64 bits are the node's position when the siblings are sorted by name.
+    /// Tie-breakers. The upper 64 bits are the number of allocations to the node so far, so that
+    /// nodes with equal shares take turns. The lower 64 bits are the node's position when the
+    /// siblings are sorted by name.
     pub(super) offers_and_name_key: u128,
 }
 
@@ -38,8 +42,8 @@ fn pack(first: u64, second: u64) -> u128 {
 }
 
 impl RoleTree {
-    /// Re-sorts all roles and frameworks if the cluster's total resources changed in a way that can reorder their
-    /// dominant shares.
+    /// Re-sorts all roles and frameworks if the cluster's total resources changed in a way that can
+    /// reorder their dominant shares.
     pub(in super::super) fn refresh(&mut self) {
         if self.cluster.rescale() {
             let ids = Vec::from_iter(self.nodes.iter().map(|(index, _)| NodeId(index as u32)));
@@ -47,7 +51,8 @@ impl RoleTree {
         }
     }
 
-    /// Visits, in allocation order, the clients (frameworks in roles) in the subtree of `from` that want offers.
+    /// Visits, in allocation order, the clients (frameworks in roles) in the subtree of `from` that
+    /// want offers.
     pub(in super::super) fn visit<'a, B>(
         &'a self,
         from: NodeId,
@@ -76,8 +81,8 @@ impl RoleTree {
         ControlFlow::Continue(())
     }
 
-    /// Descends the role tree from `from` while exactly one child wants offers. Returns the first node at which several
-    /// children want offers, or no child does.
+    /// Descends the role tree from `from` while exactly one child wants offers. Returns the first
+    /// node at which several children want offers, or no child does.
     fn first_branching_node(&self, from: NodeId) -> NodeId {
         let mut id = from;
         while let Some(only) = self.nodes[id.index()].order.only() {
@@ -86,7 +91,8 @@ impl RoleTree {
         id
     }
 
-    /// Sorts `nodes` into allocation order, the order in which [`Self::visit`] reaches them. Meant for short lists.
+    /// Sorts `nodes` into allocation order, the order in which [`Self::visit`] reaches them. Meant
+    /// for short lists.
     pub(in super::super) fn sort(&self, nodes: &mut [NodeId]) {
         if nodes.len() > 1 {
             nodes.sort_by_cached_key(|node| {
@@ -108,8 +114,8 @@ impl RoleTree {
         self.nodes.get(node.index()).is_some_and(Node::is_live)
     }
 
-    /// Moves the node to its position in its parent's allocation order. Removes the node from that order if no
-    /// framework in its subtree wants offers.
+    /// Moves the node to its position in its parent's allocation order. Removes the node from that
+    /// order if no framework in its subtree wants offers.
     pub(super) fn reposition(&mut self, id: NodeId) {
         let node = &self.nodes[id.index()];
         if id == ROOT {
@@ -191,14 +197,15 @@ impl RoleTree {
         }
     }
 
-    // `Sorter::Random` works like a race on a simulated clock. Each node's sort key, its *turn*, is the simulated time
-    // of its next offer, and the sibling with the earliest turn wins. After an offer, the turn advances by an
-    // exponentially distributed random delay with mean 1 / weight (a Poisson process). Each sibling therefore gets
-    // offers in proportion to its weight, independently of earlier offers.
+    // `Sorter::Random` works like a race on a simulated clock. Each node's sort key, its *turn*, is
+    // the simulated time of its next offer, and the sibling with the earliest turn wins. After an
+    // offer, the turn advances by an exponentially distributed random delay with mean 1 / weight (a
+    // Poisson process). Each sibling therefore gets offers in proportion to its weight,
+    // independently of earlier offers.
 
-    /// Implements `Sorter::Random`: after `client` (a framework in a role) got an offer, moves it back in the
-    /// allocation order by adding a random amount to its sort key, `turn`. Does the same for its ancestors in the role
-    /// tree.
+    /// Implements `Sorter::Random`: after `client` (a framework in a role) got an offer, moves it
+    /// back in the allocation order by adding a random amount to its sort key, `turn`. Does the
+    /// same for its ancestors in the role tree.
     pub(super) fn advance_turns(&mut self, client: NodeId) {
         let mut id = client;
         while id != ROOT {
@@ -211,9 +218,10 @@ impl RoleTree {
         }
     }
 
-    /// Under [`Sorter::Random`], gives a node that starts to want offers a random sort key (`turn`); the smallest key
-    /// gets the next offer. The new key is above that of the sibling that got the latest offer. Otherwise a node that
-    /// was idle would keep its old, small key and get many offers in a row.
+    /// Under [`Sorter::Random`], gives a node that starts to want offers a random sort key
+    /// (`turn`); the smallest key gets the next offer. The new key is above that of the sibling
+    /// that got the latest offer. Otherwise a node that was idle would keep its old, small key and
+    /// get many offers in a row.
     fn draw_initial_turn(&mut self, id: NodeId) {
         let node = &self.nodes[id.index()];
         let last_turn = self.nodes[node.parent.index()].last_turn;
@@ -224,7 +232,8 @@ impl RoleTree {
     }
 
     fn random_delay(&mut self, weight: Weight) -> f64 {
-        // A uniform random number in (0, 1], from the top 53 bits. Zero is excluded because its logarithm is infinite.
+        // A uniform random number in (0, 1], from the top 53 bits. Zero is excluded because its
+        // logarithm is infinite.
         let uniform = ((self.random.next_u64() >> 11) + 1) as f64 / (1u64 << 53) as f64;
         -uniform.ln() / weight.to_f64()
     }

@@ -7,14 +7,17 @@ use std::iter::Peekable;
 use super::NodeId;
 use super::order::Rank;
 
-/// The children of one node of the role tree, sorted by rank, which is the order in which they get offers.
+/// The children of one node of the role tree, sorted by rank, which is the order in which they get
+/// offers.
 ///
-/// Offers are usually of similar size, so the child that gets an offer usually goes from the lowest share to the
-/// highest: from the front to the end. Ranks that arrive in ascending order are therefore kept in a queue, where such a
-/// move takes constant time. All other ranks go into a B-tree.
+/// Offers are usually of similar size, so the child that gets an offer usually goes from the lowest
+/// share to the highest: from the front to the end. Ranks that arrive in ascending order are
+/// therefore kept in a queue, where such a move takes constant time. All other ranks go into a
+/// B-tree.
 #[derive(Debug, Default)]
 pub(super) struct Siblings {
-    /// Entries that were inserted in ascending order. An entry removed from the middle remains as a tombstone (`None`).
+    /// Entries that were inserted in ascending order. An entry removed from the middle remains as a
+    /// tombstone (`None`).
     queue: VecDeque<(Rank, Option<NodeId>)>,
     /// Number of tombstones. The first and last entries of the queue are never tombstones.
     tombstones: usize,

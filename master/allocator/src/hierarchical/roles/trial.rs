@@ -46,7 +46,8 @@ impl<'a> TrialOrder<'a> {
                 Sorter::Random => Sorter::Fair,
                 sorter => sorter,
             };
-            // A role at its limit sorts last only because it can take no more. It keeps its claim to its offers.
+            // A role at its limit sorts last only because it can take no more. It keeps its claim
+            // to its offers.
             let priority = quotas.quota_priority(id).min(QuotaPriority::Normal);
             let held = self.held.get(&id).unwrap_or(&node.held);
             self.tree.rank_by(node, held, sorter, priority).priority_and_share

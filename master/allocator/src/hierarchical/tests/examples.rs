@@ -375,21 +375,22 @@ fn shared_volume_is_in_one_offer_at_a_time() {
     assert_eq!(lines, ["f web s cpus:2; disk(web)[volume v]<shared>:10; mem:128"]);
     let agent = AgentId::from("s");
     let offered = (cpus_mem(2, 128) + shared_volume().into()).allocate("web");
-    // A task of framework f uses the volume and half of the other resources; f declines the other half.
+    // A task of framework f uses the volume and half of the other resources; f declines the other
+    // half.
     allocator.offer_ended(at_ms(10), &agent, &offered);
     recover(&mut allocator, at_ms(10), "f", "s", &cpus_mem(1, 64).allocate("web"), Some(MS * 1000));
     let lines = allocate(&mut allocator, at_ms(20));
     assert_eq!(lines, ["g web s cpus:1; disk(web)[volume v]<shared>:10; mem:64"]);
-    // A second task of framework `f` uses the same shared volume. The volume counts only once towards the dominant
-    // share of `f`.
+    // A second task of framework `f` uses the same shared volume. The volume counts only once
+    // towards the dominant share of `f`.
     allocator.charge(&"f".into(), &agent, &Resources::from(shared_volume()).allocate("web"));
     allocator.check_invariants().unwrap();
     let copy = Resources::from(shared_volume()).allocate("web");
     recover(&mut allocator, at_ms(30), "f", "s", &copy, None);
     recover(&mut allocator, at_ms(30), "f", "s", &copy, None);
     allocator.check_invariants().unwrap();
-    // The shared volume is still in the outstanding offer to framework `g`, so the next offer to `f` does not include
-    // it.
+    // The shared volume is still in the outstanding offer to framework `g`, so the next offer to
+    // `f` does not include it.
     recover(&mut allocator, at_ms(30), "f", "s", &cpus_mem(1, 64).allocate("web"), None);
     let lines = allocate(&mut allocator, at_ms(2000));
     assert_eq!(lines, ["f web s cpus:1; mem:64"]);
@@ -422,7 +423,8 @@ fn converts_allocated_and_free_resources() {
     recover(&mut allocator, at_ms(2), "f", "s", &rest, None);
     allocator.convert_available(at_ms(2), &agent, &[step(64)]).unwrap();
     assert_eq!(allocate(&mut allocator, at_ms(20)), ["f web s cpus:4; mem:128; mem(web):128"]);
-    // A framework cannot apply an operation, such as RESERVE, to resources that are not allocated to it.
+    // A framework cannot apply an operation, such as RESERVE, to resources that are not allocated
+    // to it.
     let result = allocator.convert_allocated(at_ms(21), &"g".into(), &agent, steps);
     assert!(result.is_err());
     allocator.check_invariants().unwrap();
@@ -454,8 +456,8 @@ fn random_sorter_allocates_in_proportion_to_weights() {
     }
     let lines = allocate(&mut a, at_ms(0));
     let heavy = lines.iter().filter(|line| line.starts_with("H heavy")).count();
-    // The role `heavy` should get 3/4 of the 1000 offers. Allow four standard deviations, each sqrt(1000 * 3/16),
-    // around 750.
+    // The role `heavy` should get 3/4 of the 1000 offers. Allow four standard deviations, each
+    // sqrt(1000 * 3/16), around 750.
     assert!((695..=805).contains(&heavy), "{heavy} of {}", lines.len());
     let alternates = lines.windows(2).any(|pair| pair[0][..1] != pair[1][..1]);
     assert!(alternates, "the roles alternate");
@@ -530,7 +532,8 @@ fn equal_volumes_keep_their_own_paths_in_offers() {
     );
 }
 
-/// Expensive regular expressions in one framework's constraints must not block the master, even if they match no agent.
+/// Expensive regular expressions in one framework's constraints must not block the master, even if
+/// they match no agent.
 #[test]
 fn expensive_constraints_shorten_passes() {
     let predicate = Predicate::TextMatches(TextMatches { regex: r"[a-f]+-[0-9]+x".to_owned() });
@@ -597,8 +600,9 @@ fn decline_filters_beyond_the_budget_of_their_principal_are_short() {
         a.add_framework(at_ms(ms), &framework.into(), options_for(principal));
         decline(&mut a, at_ms(ms), framework);
     }
-    // The decline filter of A used up the memory budget of the principal `bob`, so the filter of B was cut to 5 s. The
-    // filters of A and of C (principal `ann`) last the full hour. At 5000 ms, even the filter of B is still active.
+    // The decline filter of A used up the memory budget of the principal `bob`, so the filter of B
+    // was cut to 5 s. The filters of A and of C (principal `ann`) last the full hour. At 5000 ms,
+    // even the filter of B is still active.
     assert_eq!(allocate(&mut a, at_ms(5000)), NONE);
     a.remove_framework(&"A".into());
     decline(&mut a, at_ms(6000), "B");
@@ -615,8 +619,9 @@ fn roles_without_reservations_share_one_scan_of_an_agent() {
         (0..400).map(|number| reserved(cpus_mem(1, 0), &format!("o{number}"))).sum();
     add_agent(&mut a, at_ms(0), "s1", total.clone());
     add_agent(&mut a, at_ms(0), "s2", total + reserved(cpus_mem(1, 0), "z"));
-    // One allocation pass may do only a limited amount of work. If the allocator scanned the 400 reservations of `s1`
-    // once for each of the 1000 roles, the pass would end before it reached `s2`.
+    // One allocation pass may do only a limited amount of work. If the allocator scanned the 400
+    // reservations of `s1` once for each of the 1000 roles, the pass would end before it reached
+    // `s2`.
     assert_eq!(allocate(&mut a, at_ms(0)), ["A z/web s2 cpus(z):1"]);
 }
 
@@ -630,13 +635,14 @@ fn reservation_labels_count_towards_the_work_of_a_pass() {
         add_agent(&mut a, at_ms(0), &format!("s{number}"), with_many_labels("other"));
     }
     add_agent(&mut a, at_ms(0), "last", reserved(cpus_mem(1, 0), "z"));
-    // The work budget of a pass suffices for five agents, because one check of an agent serves all roles.
+    // The work budget of a pass suffices for five agents, because one check of an agent serves all
+    // roles.
     assert_eq!(allocate(&mut a, at_ms(0)), NONE);
     assert_eq!(allocate(&mut a, at_ms(0)), ["A z last cpus(z):1"]);
 }
 
-/// Performance test: would take minutes if the allocator summed the allocations of all 10,000 frameworks on the agent
-/// whenever one framework releases resources.
+/// Performance test: would take minutes if the allocator summed the allocations of all 10,000
+/// frameworks on the agent whenever one framework releases resources.
 #[test]
 fn handles_an_agent_with_many_frameworks() {
     let mut a = allocator();
@@ -684,8 +690,8 @@ fn revive_of_several_roles_keeps_the_decline_filters_of_other_roles() {
     assert_eq!(roles, ["x", "z"]);
 }
 
-/// Performance test: would take minutes if the allocator copied the agent's whole resource list for each of its 2000
-/// kinds of resources whenever resources are released.
+/// Performance test: would take minutes if the allocator copied the agent's whole resource list for
+/// each of its 2000 kinds of resources whenever resources are released.
 #[test]
 fn handles_an_overcommitted_agent_with_many_kinds_of_resources() {
     let mut a = allocator();

@@ -1,6 +1,6 @@
-//! Tests the claims of the paper on dominant resource fairness (Ghodsi et al., NSDI 2011): its example exactly, and its
-//! theorems with random demands. Users launch every task that fits and keep it running. Tasks are indivisible, so the
-//! theorems hold to within one task.
+//! Tests the claims of the paper on dominant resource fairness (Ghodsi et al., NSDI 2011): its
+//! example exactly, and its theorems with random demands. Users launch every task that fits and
+//! keep it running. Tasks are indivisible, so the theorems hold to within one task.
 
 use proptest::prelude::*;
 
@@ -13,8 +13,8 @@ fn task((cpus, mem): Demand) -> Resources {
     cpus_mem(cpus, mem)
 }
 
-/// Runs the allocator on a cluster of size `total`. A user launches one task from each offer that is large enough,
-/// until no more tasks fit. Returns the number of tasks per user.
+/// Runs the allocator on a cluster of size `total`. A user launches one task from each offer that
+/// is large enough, until no more tasks fit. Returns the number of tasks per user.
 fn fill(total: Demand, demands: &[Demand], weights: &[u32]) -> Vec<u32> {
     let config = AllocatorConfig { min_allocatable: Vec::new(), ..AllocatorConfig::default() };
     let mut a = HierarchicalAllocator::new(config);
@@ -53,7 +53,8 @@ fn reproduces_example_from_drf_paper() {
     // Section 4.1: 9 CPUs and 18 GB; A's tasks take 1 CPU and 4 GB, B's 3 CPUs and 1 GB.
     let demands = [(1, 4096), (3, 1024)];
     assert_eq!(fill((9, 18 * 1024), &demands, &[1, 1]), [3, 2]);
-    // With three times the weight, A is served first until memory runs out: its 4 tasks use 16 of the 18 GB.
+    // With three times the weight, A is served first until memory runs out: its 4 tasks use 16 of
+    // the 18 GB.
     assert_eq!(fill((9, 18 * 1024), &demands, &[3, 1]), [4, 1]);
 }
 
@@ -71,13 +72,14 @@ fn tasks_that_fit(capacity: (u32, u32), demand: Demand) -> u32 {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// Sharing incentive: each of n users runs at least as many tasks as with a private 1/n of the cluster.
+    /// Sharing incentive: each of n users runs at least as many tasks as with a private 1/n of the
+    /// cluster.
     #[test]
     fn allocation_has_sharing_incentive(demands in prop::collection::vec(demand(), 2..5)) {
         let tasks = fill(TOTAL, &demands, &vec![1; demands.len()]);
         for (user, demand) in demands.iter().enumerate() {
-            // Tasks are indivisible, so every other user may hold one task more than its fair share. Subtract the
-            // resources of these tasks from this user's 1/n of the cluster.
+            // Tasks are indivisible, so every other user may hold one task more than its fair
+            // share. Subtract the resources of these tasks from this user's 1/n of the cluster.
             let ahead = |component: fn(&Demand) -> u32| demands.iter().map(component).sum::<u32>() - component(demand);
             let part = |total: u32, ahead: u32| (total / demands.len() as u32).saturating_sub(ahead);
             let part = (part(TOTAL.0, ahead(|d| d.0)), part(TOTAL.1, ahead(|d| d.1)));

@@ -6,7 +6,8 @@ fn amounts(cpus: u32) -> mezzo_types::Quantities {
     cpus_mem(cpus, 0).quantities()
 }
 
-/// Sets up an agent with four CPUs, all used by one-CPU tasks of `small`, while `large` needs all four.
+/// Sets up an agent with four CPUs, all used by one-CPU tasks of `small`, while `large` needs all
+/// four.
 fn contended_allocator(hold_back_after: Option<Duration>) -> HierarchicalAllocator {
     let config = AllocatorConfig { hold_back_after, ..AllocatorConfig::default() };
     let mut a = HierarchicalAllocator::new(config);
@@ -47,8 +48,8 @@ fn large_framework_starves_without_hold_back() {
 fn holds_back_agent_after_waiting_time() {
     let mut a = contended_allocator(Some(Duration::from_secs(10)));
     let lines = churn(&mut a, 1..30);
-    // The framework `large` starts to wait at second 1. From second 11 on, freed resources are no longer offered to
-    // `small`, and accumulate until they suffice for `large`.
+    // The framework `large` starts to wait at second 1. From second 11 on, freed resources are no
+    // longer offered to `small`, and accumulate until they suffice for `large`.
     assert_eq!(lines.len(), 11, "{lines:?}");
     assert_eq!(lines[10], "large r s1 cpus:4; mem:400");
 }
@@ -56,9 +57,9 @@ fn holds_back_agent_after_waiting_time() {
 #[test]
 fn hold_back_expires_and_has_cooldown() {
     let mut a = contended_allocator(Some(Duration::from_secs(10)));
-    // `small` runs four tasks with one CPU each. Only two of them end, so the agent never has enough free CPUs for
-    // `large`. The CPU that is freed at second 1 is offered to `small`. By second 11, `large` has waited 10 s, so the
-    // allocator withholds the second CPU for it.
+    // `small` runs four tasks with one CPU each. Only two of them end, so the agent never has
+    // enough free CPUs for `large`. The CPU that is freed at second 1 is offered to `small`. By
+    // second 11, `large` has waited 10 s, so the allocator withholds the second CPU for it.
     for second in [1, 11] {
         recover(&mut a, at_ms(second * 1000), "small", "s1", &cpus_mem(1, 100).allocate("r"), None);
         let offers = allocate(&mut a, at_ms(second * 1000));
@@ -67,9 +68,9 @@ fn hold_back_expires_and_has_cooldown() {
     assert_eq!(a.poll_timeout(), Some(at_ms(21_000).mono_ns));
     assert_eq!(allocate(&mut a, at_ms(21_000)), ["small r s1 cpus:1; mem:100"]);
 
-    // At second 21 the allocator stopped withholding the agent for `large`, because the 10 s limit expired. A cooldown
-    // of 90 s follows, in which the agent cannot be withheld again. A framework that never gets its large offer thus
-    // cannot starve small frameworks.
+    // At second 21 the allocator stopped withholding the agent for `large`, because the 10 s limit
+    // expired. A cooldown of 90 s follows, in which the agent cannot be withheld again. A framework
+    // that never gets its large offer thus cannot starve small frameworks.
     recover(&mut a, at_ms(110_000), "small", "s1", &cpus_mem(1, 100).allocate("r"), None);
     assert_eq!(allocate(&mut a, at_ms(110_000)), ["small r s1 cpus:1; mem:100"]);
     recover(&mut a, at_ms(111_000), "small", "s1", &cpus_mem(1, 100).allocate("r"), None);

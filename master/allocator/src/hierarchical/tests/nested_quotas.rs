@@ -48,7 +48,8 @@ impl Model {
         unmet.sum()
     }
 
-    /// Allocates the CPUs, and returns whether that respected all rules. The cluster is the role "" with a limit.
+    /// Allocates the CPUs, and returns whether that respected all rules. The cluster is the role ""
+    /// with a limit.
     fn allocate(&mut self, role: &str, cpus: i64) -> bool {
         let before = self.clone();
         self.held.push((role.to_owned(), cpus));

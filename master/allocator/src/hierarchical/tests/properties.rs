@@ -132,8 +132,8 @@ fn conversion(role: &str, unreserve: bool) -> Conversion {
     if unreserve { step.reversed() } else { step }
 }
 
-/// Applies test events to an allocator, and tracks allocations and decline filters separately to check the allocator's
-/// results.
+/// Applies test events to an allocator, and tracks allocations and decline filters separately to
+/// check the allocator's results.
 struct AllocatorHarness {
     allocator: HierarchicalAllocator,
     ms: u64,
@@ -252,9 +252,10 @@ impl AllocatorHarness {
                 };
                 let steps = std::slice::from_ref(&step);
                 let allocator = &mut self.allocator;
-                // Convert (reserve or unreserve) only if this allocation contains the resources that `step` consumes.
-                // The allocator would also accept the call if the framework held them through another allocation, but
-                // the test could then not update `self.allocations`.
+                // Convert (reserve or unreserve) only if this allocation contains the resources
+                // that `step` consumes. The allocator would also accept the call if the framework
+                // held them through another allocation, but the test could then not update
+                // `self.allocations`.
                 let is_in_allocation = held.resources.convert(steps).is_ok();
                 if is_in_allocation
                     && allocator.convert_allocated(now, &held.framework, &held.agent, steps).is_ok()
@@ -355,9 +356,10 @@ proptest! {
         let mut reference = Reference::default();
         let mut known = BTreeSet::new();
         for event in &events {
-            // Skip adding a framework a second time, because that could remove it from a role. The allocator would then
-            // reset the framework's allocation count, and the reference implementation would not. That count breaks
-            // ties between equal shares, so their results would differ.
+            // Skip adding a framework a second time, because that could remove it from a role. The
+            // allocator would then reset the framework's allocation count, and the reference
+            // implementation would not. That count breaks ties between equal shares, so their
+            // results would differ.
             if let Event::AddFramework { framework, .. } = event
                 && !known.insert(*framework)
             {
@@ -396,8 +398,8 @@ proptest! {
                 let from = harness.log.len();
                 harness.allocate()?;
                 let time = format!("{} ", harness.ms);
-                // The allocator may visit agents in any order, but each agent must go to the same framework as in the
-                // reference implementation.
+                // The allocator may visit agents in any order, but each agent must go to the same
+                // framework as in the reference implementation.
                 for line in &harness.log[from..] {
                     let line = line.trim_start_matches(&time);
                     let agent = line.split(' ').nth(2).unwrap_or_default();

@@ -85,8 +85,8 @@ fn unmet_guarantee_is_served_first_and_withheld_from_other_roles() {
     assert_eq!(lines, ["g b s1 cpus:2; mem:64", "g b s2 mem:64"]);
     add_framework(&mut allocator, "f", "a");
     assert_eq!(allocate(&mut allocator, at_ms(10)), ["f a s1 cpus:2", "f a s2 cpus:4"]);
-    // Role `a` now has its guarantee, so a new agent goes to the role with the smaller dominant share. That is still
-    // role `a`, because role `b` holds most of the memory.
+    // Role `a` now has its guarantee, so a new agent goes to the role with the smaller dominant
+    // share. That is still role `a`, because role `b` holds most of the memory.
     add_agent(&mut allocator, at_ms(20), "s3", cpus_mem(4, 64));
     let lines = allocate(&mut allocator, at_ms(30));
     assert_eq!(lines, ["f a s3 cpus:4; mem:64"]);
@@ -99,7 +99,8 @@ fn releases_headroom_when_other_agents_cover_guarantee() {
     add_framework(&mut allocator, "g", "b");
     add_agent(&mut allocator, at_ms(0), "s1", cpus_mem(4, 0));
     assert_eq!(allocate(&mut allocator, at_ms(0)), [""; 0]);
-    // Resources that were withheld for the guarantee are offered once other agents have enough free to cover it.
+    // Resources that were withheld for the guarantee are offered once other agents have enough free
+    // to cover it.
     add_agent(&mut allocator, at_ms(10), "s2", cpus_mem(4, 0));
     assert_eq!(allocate(&mut allocator, at_ms(20)), ["g b s1 cpus:4"]);
     allocator.set_quota(at_ms(30), "a", Quota::default());
@@ -181,8 +182,8 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// Returns the CPUs that should count against the role's quota, in thousandths: the unreserved CPUs allocated to the
-/// role and its subroles, plus their reserved CPUs.
+/// Returns the CPUs that should count against the role's quota, in thousandths: the unreserved CPUs
+/// allocated to the role and its subroles, plus their reserved CPUs.
 fn consumed(role: &str, allocations: &[Allocation], agents: &[(AgentId, Resources)]) -> i64 {
     let is_in_subtree = |other: &str| other == role || other.starts_with(&format!("{role}/"));
     let cpus = |resources: &Resources| resources.cpus().thousandths();
@@ -204,8 +205,8 @@ fn free(allocations: &[Allocation], agents: &[(AgentId, Resources)]) -> i64 {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
-    /// No offer exceeds a limit or takes resources that another role's guarantee needs. In the end, every role has
-    /// received all that the quotas allow.
+    /// No offer exceeds a limit or takes resources that another role's guarantee needs. In the end,
+    /// every role has received all that the quotas allow.
     #[test]
     fn offers_respect_quotas(
         sorter in super::properties::sorter(),

@@ -1,5 +1,5 @@
-//! A simple allocator that the tests compare with the real one. For each offer, it scans all roles and frameworks for
-//! the smallest share. It uses exact fractions, and caches nothing.
+//! A simple allocator that the tests compare with the real one. For each offer, it scans all roles
+//! and frameworks for the smallest share. It uses exact fractions, and caches nothing.
 
 use std::cmp::Ordering;
 
@@ -60,8 +60,8 @@ impl Reference {
         agents.iter().filter_map(|agent| self.offer(agent)).collect()
     }
 
-    /// Returns the next client (a framework in a role) to serve below the role `parent`, which is empty for the
-    /// root.
+    /// Returns the next client (a framework in a role) to serve below the role `parent`, which is
+    /// empty for the root.
     fn next_client(&self, parent: &str) -> Option<(String, String)> {
         let relative_path = |role: &str| match parent {
             "" => Some(role.to_owned()),

@@ -26,8 +26,8 @@ impl Agent {
         &self.ip
     }
 
-    /// Returns the address at which other machines reach the agent. An agent that listens on all addresses reports
-    /// loopback, so the source address of its connection stands in.
+    /// Returns the address at which other machines reach the agent. An agent that listens on all
+    /// addresses reports loopback, so the source address of its connection stands in.
     pub(crate) fn routable_address(&self) -> Option<IpAddr> {
         let reported = self.ip.parse::<IpAddr>().ok();
         let candidates = [reported, self.peer.map(|peer| peer.to_canonical())];
@@ -45,24 +45,27 @@ impl Agent {
         &self.total
     }
 
-    /// Returns the agent's total resources, counting only the operations that the agent has confirmed.
+    /// Returns the agent's total resources, counting only the operations that the agent has
+    /// confirmed.
     pub(crate) fn confirmed_total(&self) -> &Resources {
         &self.confirmed_total
     }
 
-    /// Returns the resources that tasks and executors held beyond the total when the agent registered.
+    /// Returns the resources that tasks and executors held beyond the total when the agent
+    /// registered.
     pub(crate) fn excess(&self) -> &Resources {
         &self.excess
     }
 
-    /// Returns whether an operation, such as RESERVE, failed on the agent. Tasks may then hold resources that do not
-    /// exist, because the master lets tasks use an operation's result before the agent confirms it.
+    /// Returns whether an operation, such as RESERVE, failed on the agent. Tasks may then hold
+    /// resources that do not exist, because the master lets tasks use an operation's result before
+    /// the agent confirms it.
     pub(crate) fn has_failed_operation(&self) -> bool {
         self.has_failed_operation
     }
 
-    /// Returns the log position that must be committed before the master sends messages to the agent or offers its
-    /// resources.
+    /// Returns the log position that must be committed before the master sends messages to the
+    /// agent or offers its resources.
     pub(crate) fn admitted_position(&self) -> Position {
         self.admitted_position
     }
@@ -87,7 +90,8 @@ impl Agent {
         &self.executors
     }
 
-    /// Returns the resources that the tasks and executors of removed frameworks hold until they have shut down.
+    /// Returns the resources that the tasks and executors of removed frameworks hold until they
+    /// have shut down.
     pub(crate) fn ending_resources(&self) -> impl Iterator<Item = &Resources> {
         self.ending_resources.values()
     }

@@ -1,9 +1,10 @@
 //! Limits on the master's memory that the agents of one principal may use.
 //!
-//! One credential can register any number of agents, and each agent's record stays for weeks after it has disconnected.
-//! Therefore the agents of a principal share a memory budget. If the budget is used up, the master drops the record of
-//! the idle agent that has been disconnected longest. If there is no such agent, the master rejects the new agent. A
-//! known agent that runs tasks is not dropped, and its record may grow until its principal uses twice the budget.
+//! One credential can register any number of agents, and each agent's record stays for weeks after
+//! it has disconnected. Therefore the agents of a principal share a memory budget. If the budget is
+//! used up, the master drops the record of the idle agent that has been disconnected longest. If
+//! there is no such agent, the master rejects the new agent. A known agent that runs tasks is not
+//! dropped, and its record may grow until its principal uses twice the budget.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU64;
@@ -18,32 +19,37 @@ use crate::invariants::Violation;
 use crate::refusal::{Refusal, too_large};
 use crate::size::RESOURCE_NAME_BYTES_MAX;
 
-/// Memory that the agents of one principal may use on the master, in bytes. It suffices for 50,000 agents, connected or
-/// not, with 2 KiB of `AgentInfo` and five resources each.
+/// Memory that the agents of one principal may use on the master, in bytes. It suffices for 50,000
+/// agents, connected or not, with 2 KiB of `AgentInfo` and five resources each.
 ///
-/// At most 102,400 agents fit into this budget. By default, the registry keeps that many unreachable agents before it
-/// prunes the oldest. So the agents of one principal cannot, on their own, push other agents out of the registry.
+/// At most 102,400 agents fit into this budget. By default, the registry keeps that many
+/// unreachable agents before it prunes the oldest. So the agents of one principal cannot, on their
+/// own, push other agents out of the registry.
 ///
-/// [`crate::size::for_agent`] computes the memory of an agent. An agent whose record was dropped can register again
-/// with the same id.
+/// [`crate::size::for_agent`] computes the memory of an agent. An agent whose record was dropped
+/// can register again with the same id.
 const BYTES_MAX: usize = 1000 << 20;
 
-/// Rate limit for registering new agents of one principal, measured in bytes of memory budget per second. It allows
-/// about 700 agents per second. The limit is a token bucket whose burst size is the whole budget.
+/// Rate limit for registering new agents of one principal, measured in bytes of memory budget per
+/// second. It allows about 700 agents per second. The limit is a token bucket whose burst size is
+/// the whole budget.
 const NEW_BYTES_PER_SECOND: NonZeroU64 = NonZeroU64::new(12 << 20).unwrap();
 
-/// Maximum number of different custom scalar resource names among the agents of one principal. Each name slows down
-/// every allocation pass, because the allocator scans lists that hold a cluster-wide sum for each name.
+/// Maximum number of different custom scalar resource names among the agents of one principal. Each
+/// name slows down every allocation pass, because the allocator scans lists that hold a
+/// cluster-wide sum for each name.
 const NAMES_MAX: usize = 1000;
 
-/// Returns the names of the agent's scalar resources, except for the standard resources such as `cpus`.
+/// Returns the names of the agent's scalar resources, except for the standard resources such as
+/// `cpus`.
 fn custom_names(info: &v1::AgentInfo) -> BTreeSet<ResourceName> {
     let scalars = info.resources.iter().filter(|resource| resource.scalar.is_some());
     let names = scalars.map(|resource| ResourceName::from(resource.name.as_str()));
     names.filter(|name| name.ordinal().is_none()).collect()
 }
 
-/// Memory budgets of agents, by the principal that registered them. Unauthenticated agents share one budget.
+/// Memory budgets of agents, by the principal that registered them. Unauthenticated agents share
+/// one budget.
 #[derive(Debug)]
 pub(super) struct AgentBudgets {
     by_principal: BTreeMap<Option<Principal>, Account>,
@@ -53,11 +59,13 @@ pub(super) struct AgentBudgets {
 #[derive(Debug, Default)]
 struct Account {
     bytes: usize,
-    /// Disconnected agents whose records may be dropped to make room, with the time of disconnection, oldest first.
+    /// Disconnected agents whose records may be dropped to make room, with the time of
+    /// disconnection, oldest first.
     droppable: BTreeSet<(i64, AgentId)>,
     /// Limits how fast the principal registers new agents.
     registrations: TokenBucket,
-    /// For each custom scalar resource name (see [`custom_names`]), the number of the principal's agents that have it.
+    /// For each custom scalar resource name (see [`custom_names`]), the number of the principal's
+    /// agents that have it.
     names: Budget<ResourceName>,
 }
 
@@ -79,7 +87,8 @@ impl AgentBudgets {
             .extend(agent.droppable_since_unix_ns.map(|since| (since, agent.id.clone())));
     }
 
-    /// Subtracts an agent from its principal's budget. The agent must not have changed since it was added.
+    /// Subtracts an agent from its principal's budget. The agent must not have changed since it was
+    /// added.
     pub(super) fn remove(&mut self, agent: &Agent) {
         let Some(budget) = self.by_principal.get_mut(&agent.principal) else { return };
         budget.bytes = budget.bytes.saturating_sub(agent.bytes);
@@ -129,8 +138,8 @@ impl AgentBudgets {
 }
 
 impl Agents {
-    /// Applies the rate limit on registering new agents of one principal. `bytes` is the memory that the new agent
-    /// needs. Fails if the principal's agents register too fast.
+    /// Applies the rate limit on registering new agents of one principal. `bytes` is the memory
+    /// that the new agent needs. Fails if the principal's agents register too fast.
     pub(crate) fn check_registration_rate(
         &mut self,
         now: Now,
@@ -149,9 +158,9 @@ impl Agents {
         Ok(())
     }
 
-    /// Chooses an idle, disconnected agent whose record can be dropped, to free memory for a registering agent that
-    /// needs `bytes` of the principal's budget. Returns `None` if enough is free already. Fails if no record can be
-    /// dropped.
+    /// Chooses an idle, disconnected agent whose record can be dropped, to free memory for a
+    /// registering agent that needs `bytes` of the principal's budget. Returns `None` if enough is
+    /// free already. Fails if no record can be dropped.
     pub(crate) fn next_to_forget(
         &mut self,
         claimed_id: Option<&AgentId>,
@@ -174,9 +183,9 @@ impl Agents {
                 ));
             };
             let Some(agent) = self.by_id.get_mut(&id) else { continue };
-            // `pop_first` above removed the agent from `droppable`, the list of disconnected agents whose records may
-            // be dropped. Do not put it back, even if its record must be kept, so that later calls do not examine it
-            // again.
+            // `pop_first` above removed the agent from `droppable`, the list of disconnected agents
+            // whose records may be dropped. Do not put it back, even if its record must be kept, so
+            // that later calls do not examine it again.
             agent.droppable_since_unix_ns = None;
             if agent.may_be_forgotten() {
                 return Ok(Some(id));
@@ -185,9 +194,10 @@ impl Agents {
         Ok(None)
     }
 
-    /// Checks that a known agent with tasks may reregister with a record that takes `bytes` of memory. Rejecting the
-    /// agent would lose its tasks, so its principal may use up to twice the memory budget. A limit is still needed,
-    /// because a malicious agent can report tasks that do not exist.
+    /// Checks that a known agent with tasks may reregister with a record that takes `bytes` of
+    /// memory. Rejecting the agent would lose its tasks, so its principal may use up to twice the
+    /// memory budget. A limit is still needed, because a malicious agent can report tasks that do
+    /// not exist.
     pub(crate) fn check_growth(&self, agent: &Agent, bytes: usize) -> Result<(), Refusal> {
         let used = self.budgets.by_principal.get(&agent.principal).map_or(0, |budget| budget.bytes);
         let growth = bytes.saturating_sub(agent.bytes);
@@ -203,8 +213,9 @@ impl Agents {
         ))
     }
 
-    /// Checks that a registering agent keeps its principal within the limits on custom resource names: the number of
-    /// different names among the principal's agents, and the length of each name.
+    /// Checks that a registering agent keeps its principal within the limits on custom resource
+    /// names: the number of different names among the principal's agents, and the length of each
+    /// name.
     pub(crate) fn check_resource_names(
         &self,
         principal: &Option<Principal>,

@@ -6,12 +6,13 @@ use mezzo_types::AgentId;
 
 use super::Agents;
 
-/// An agent's position in the queue of agents to be marked unreachable. The numbers are never reused.
+/// An agent's position in the queue of agents to be marked unreachable. The numbers are never
+/// reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Ticket(u64);
 
-/// Agents to be marked unreachable, in order. Each agent is queued at most once, so the number of agents bounds the
-/// length.
+/// Agents to be marked unreachable, in order. Each agent is queued at most once, so the number of
+/// agents bounds the length.
 #[derive(Debug, Default)]
 pub(super) struct Removals {
     queue: BTreeMap<Ticket, AgentId>,
@@ -37,7 +38,8 @@ impl Removals {
 }
 
 impl Agents {
-    /// Queues the agent to be marked unreachable. Returns false if it is already queued or unreachable.
+    /// Queues the agent to be marked unreachable. Returns false if it is already queued or
+    /// unreachable.
     pub(crate) fn schedule_removal(&mut self, id: &AgentId) -> bool {
         let Some(agent) = self.by_id.get_mut(id) else { return false };
         if agent.removal.is_some() || agent.unreachable_since_unix_ns.is_some() {
@@ -47,7 +49,8 @@ impl Agents {
         true
     }
 
-    /// Takes the agent off the queue of agents to be marked unreachable. Returns false if it was not queued.
+    /// Takes the agent off the queue of agents to be marked unreachable. Returns false if it was
+    /// not queued.
     pub(crate) fn cancel_removal(&mut self, id: &AgentId) -> bool {
         let ticket = self.by_id.get_mut(id).and_then(|agent| agent.removal.take());
         ticket.map(|ticket| self.removals.remove(ticket)).is_some()

@@ -12,7 +12,8 @@ fn agent() -> Agent {
     Agent::new(AgentId::from("a"), info, Resources::default(), &[], None)
 }
 
-/// Checks the indexes, and returns the numbers of connected, disconnected, unreachable and recovered agents.
+/// Checks the indexes, and returns the numbers of connected, disconnected, unreachable and
+/// recovered agents.
 fn states(agents: &Agents) -> [usize; 4] {
     assert_eq!(agents.check(), Ok(()));
     let AgentCounts { connected, disconnected, unreachable, .. } = agents.counts();

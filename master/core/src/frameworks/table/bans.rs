@@ -1,27 +1,28 @@
 //! The ids of removed frameworks, which cannot be used again.
 //!
-//! The list is limited. When it is full, the principal with the most bans loses its oldest ban, so that one principal
-//! cannot lift the bans of other principals by removing many frameworks.
+//! The list is limited. When it is full, the principal with the most bans loses its oldest ban, so
+//! that one principal cannot lift the bans of other principals by removing many frameworks.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_types::{FrameworkId, Principal};
 
-/// Maximum number of removed frameworks whose ids cannot be used again (Mesos: `--max_completed_frameworks`, default
-/// 50).
+/// Maximum number of removed frameworks whose ids cannot be used again (Mesos:
+/// `--max_completed_frameworks`, default 50).
 const COMPLETED_MAX: usize = 10_000;
 
-/// The ids of removed frameworks, which are banned from reuse. Each ban gets a sequence number, so that the oldest ban
-/// can be found. Sorting by id would not do that, because frameworks can choose their ids and end in any order.
+/// The ids of removed frameworks, which are banned from reuse. Each ban gets a sequence number, so
+/// that the oldest ban can be found. Sorting by id would not do that, because frameworks can choose
+/// their ids and end in any order.
 #[derive(Default)]
 pub(super) struct Bans {
     ids: BTreeSet<FrameworkId>,
     /// For each banned id: the principal of the removed framework, and the ban's sequence number.
     details: BTreeMap<FrameworkId, (Option<Principal>, u64)>,
     by_number: BTreeMap<u64, FrameworkId>,
-    /// The sequence numbers of the bans, grouped by the principal of the removed framework. Unauthenticated frameworks
-    /// count as one principal.
+    /// The sequence numbers of the bans, grouped by the principal of the removed framework.
+    /// Unauthenticated frameworks count as one principal.
     by_principal: BTreeMap<Option<Principal>, BTreeSet<u64>>,
     next_number: u64,
 }
@@ -57,7 +58,8 @@ impl Bans {
         }
     }
 
-    /// If the list is too long, removes and returns the oldest ban of the principal with the most bans.
+    /// If the list is too long, removes and returns the oldest ban of the principal with the most
+    /// bans.
     pub(super) fn pop_surplus(&mut self) -> Option<FrameworkId> {
         if self.ids.len() <= COMPLETED_MAX {
             return None;

@@ -1,10 +1,12 @@
-//! Limits on the master's memory that the frameworks of one principal may use, including their tasks and executors.
+//! Limits on the master's memory that the frameworks of one principal may use, including their
+//! tasks and executors.
 //!
-//! The master stores the descriptions of frameworks and tasks. The module `size` limits each single message, but a
-//! client can subscribe any number of frameworks and launch thousands of small tasks with long descriptions. Therefore
-//! all frameworks of a principal share a memory budget. When it is used up, new frameworks and tasks are rejected;
-//! existing frameworks and tasks stay. One framework can serve many teams, so each of its top-level roles may use only
-//! a share of the budget.
+//! The master stores the descriptions of frameworks and tasks. The module `size` limits each single
+//! message, but a client can subscribe any number of frameworks and launch thousands of small tasks
+//! with long descriptions. Therefore all frameworks of a principal share a memory budget. When it
+//! is used up, new frameworks and tasks are rejected; existing frameworks and tasks stay. One
+//! framework can serve many teams, so each of its top-level roles may use only a share of the
+//! budget.
 //!
 //! A second budget limits the work that the frameworks of one principal cause in the allocator.
 
@@ -20,18 +22,19 @@ use crate::size;
 use crate::tasks::Task;
 use crate::validation::ConstraintsOfRoles;
 
-/// Memory budget of each principal, in bytes: enough for 10,000 frameworks and 500,000 tasks with 1 KiB of description
-/// each.
+/// Memory budget of each principal, in bytes: enough for 10,000 frameworks and 500,000 tasks with
+/// 1 KiB of description each.
 ///
-/// The budget covers frameworks with their roles and offer constraints ([`FrameworkBytes::new`]), tasks
-/// ([`size::of_task`]), executors, operations, and task statuses larger than 1 KiB. Once it is used up, the master
-/// stores further statuses without their details. Tasks that agents report may fill the budget to twice this size
-/// ([`Frameworks::has_room_for_report`]).
+/// The budget covers frameworks with their roles and offer constraints ([`FrameworkBytes::new`]),
+/// tasks ([`size::of_task`]), executors, operations, and task statuses larger than 1 KiB. Once it
+/// is used up, the master stores further statuses without their details. Tasks that agents report
+/// may fill the budget to twice this size ([`Frameworks::has_room_for_report`]).
 const BYTES_MAX: usize = 1 << 30;
 
-/// Limits on one agent registration: the number of reported frameworks that the master does not know, and the total
-/// number of their roles. Agents report such frameworks after the registry was lost. The limits are needed because the
-/// master handles no other request while it adds these frameworks.
+/// Limits on one agent registration: the number of reported frameworks that the master does not
+/// know, and the total number of their roles. Agents report such frameworks after the registry was
+/// lost. The limits are needed because the master handles no other request while it adds these
+/// frameworks.
 const REPORTED_FRAMEWORKS_MAX: usize = 1000;
 const REPORTED_ROLES_MAX: usize = 20_000;
 
@@ -43,13 +46,14 @@ fn roles_bytes(info: &v1::FrameworkInfo) -> usize {
     roles_of(info).iter().map(|role| size::of_role(role)).sum()
 }
 
-/// Maximum sum of [`allocation_work`] over all frameworks of one principal. The allocator cannot pause while it checks
-/// one agent against all frameworks, so without a limit one principal could stall the master.
+/// Maximum sum of [`allocation_work`] over all frameworks of one principal. The allocator cannot
+/// pause while it checks one agent against all frameworks, so without a limit one principal could
+/// stall the master.
 const WORK_MAX: usize = 50_000;
 
-/// Estimates the allocator's cost of checking whether one agent can be offered to the framework. The cost is 1 for each
-/// component of a role name (2 for `eng/web`), each amount in a minimum offer size, and each offer constraint.
-/// Constraints with regular expressions cost more.
+/// Estimates the allocator's cost of checking whether one agent can be offered to the framework.
+/// The cost is 1 for each component of a role name (2 for `eng/web`), each amount in a minimum
+/// offer size, and each offer constraint. Constraints with regular expressions cost more.
 fn allocation_work(info: &v1::FrameworkInfo, constraints: &ConstraintsOfRoles) -> usize {
     let levels: usize = roles_of(info).iter().map(|role| role.split('/').count()).sum();
     let amounts: usize = info
@@ -64,7 +68,8 @@ fn allocation_work(info: &v1::FrameworkInfo, constraints: &ConstraintsOfRoles) -
     levels + amounts + matching
 }
 
-/// Memory that frameworks use, by the principal that subscribed them. Unauthenticated frameworks share one budget.
+/// Memory that frameworks use, by the principal that subscribed them. Unauthenticated frameworks
+/// share one budget.
 #[derive(Debug)]
 pub(super) struct FrameworkBudgets {
     bytes: Budget<Option<Principal>>,
@@ -81,8 +86,8 @@ pub(crate) struct FrameworkBytes {
     pub(super) info: usize,
     /// Size of the framework's tasks, executors and operations.
     tasks: usize,
-    /// Estimated cost of the framework in the allocator ([`allocation_work`]). It is not a size in bytes, and counts
-    /// against a separate limit.
+    /// Estimated cost of the framework in the allocator ([`allocation_work`]). It is not a size in
+    /// bytes, and counts against a separate limit.
     work: usize,
     /// The cost of the framework's demands in all its roles.
     demands: DemandCost,
@@ -116,7 +121,8 @@ impl FrameworkBudgets {
         self.work.take(&framework.principal, framework.bytes.work + framework.bytes.demands.work);
     }
 
-    /// Subtracts a framework from its principal's budget. The framework must not have changed since it was added.
+    /// Subtracts a framework from its principal's budget. The framework must not have changed since
+    /// it was added.
     pub(super) fn remove(&mut self, framework: &Framework) {
         self.bytes.release(&framework.principal, framework.bytes.total());
         self.work
@@ -145,7 +151,8 @@ impl FrameworkBudgets {
         self.add(framework);
     }
 
-    /// Adds the size of a task or executor to the memory usage of its principal and of its framework.
+    /// Adds the size of a task or executor to the memory usage of its principal and of its
+    /// framework.
     pub(super) fn charge(
         &mut self,
         principal: &Option<Principal>,
@@ -156,7 +163,8 @@ impl FrameworkBudgets {
         self.bytes.take(principal, bytes);
     }
 
-    /// Subtracts the size of a task or executor from the memory usage of its principal and of its framework.
+    /// Subtracts the size of a task or executor from the memory usage of its principal and of its
+    /// framework.
     pub(super) fn discharge(
         &mut self,
         principal: &Option<Principal>,
@@ -167,8 +175,8 @@ impl FrameworkBudgets {
         self.bytes.release(principal, bytes);
     }
 
-    /// Checks that the principal's frameworks stay within `WORK_MAX` if their estimated allocator cost
-    /// ([`allocation_work`]) grows by `extra`.
+    /// Checks that the principal's frameworks stay within `WORK_MAX` if their estimated allocator
+    /// cost ([`allocation_work`]) grows by `extra`.
     pub(super) fn check_work(
         &self,
         principal: &Option<Principal>,
@@ -221,8 +229,9 @@ pub(crate) fn describe_owner(principal: Option<&str>) -> String {
 }
 
 impl Frameworks {
-    /// Checks that a framework's `FrameworkInfo` and offer constraints fit into its principal's budgets for memory and
-    /// for allocator work. A known framework always passes if it needs no more of either than before.
+    /// Checks that a framework's `FrameworkInfo` and offer constraints fit into its principal's
+    /// budgets for memory and for allocator work. A known framework always passes if it needs no
+    /// more of either than before.
     pub(crate) fn check_budget(
         &self,
         known: Option<&Framework>,
@@ -237,8 +246,8 @@ impl Frameworks {
         if extra == 0 { Ok(()) } else { self.budgets.check(&owner, extra) }
     }
 
-    /// Checks that the principal's memory budget, and the role's share of it, have room for the tasks to be launched and
-    /// for their new executors.
+    /// Checks that the principal's memory budget, and the role's share of it, have room for the
+    /// tasks to be launched and for their new executors.
     pub(crate) fn check_task_budget<'a>(
         &self,
         framework: &FrameworkId,
@@ -267,22 +276,25 @@ impl Frameworks {
         ))
     }
 
-    /// Checks that the principal's memory budget is not exceeded, so that the master can store another operation.
+    /// Checks that the principal's memory budget is not exceeded, so that the master can store
+    /// another operation.
     pub(crate) fn check_operation_budget(&self, framework: &Framework) -> Result<(), Refusal> {
         self.budgets.check(&framework.principal, 0)
     }
 
-    /// Returns whether the master may store `bytes` more for a task or executor that an agent reports. The limit here
-    /// is twice the memory budget of the framework's principal: the task is already running, and other tasks may have
-    /// used up the budget while the agent was disconnected.
+    /// Returns whether the master may store `bytes` more for a task or executor that an agent
+    /// reports. The limit here is twice the memory budget of the framework's principal: the task is
+    /// already running, and other tasks may have used up the budget while the agent was
+    /// disconnected.
     pub(crate) fn has_room_for_report(&self, framework: &FrameworkId, bytes: usize) -> bool {
         let Some(framework) = self.by_id.get(framework) else { return false };
         let used = self.budgets.bytes.usage(&framework.principal);
         used + bytes <= self.budgets.bytes.max_per_holder.saturating_mul(2)
     }
 
-    /// Charges the principal's budget for storing a task status of `bytes` bytes. Only the excess over the task's
-    /// largest earlier status is charged. Returns false if that does not fit the budget, or if the task is unknown.
+    /// Charges the principal's budget for storing a task status of `bytes` bytes. Only the excess
+    /// over the task's largest earlier status is charged. Returns false if that does not fit the
+    /// budget, or if the task is unknown.
     pub(crate) fn charge_status(
         &mut self,
         framework: &FrameworkId,
@@ -317,9 +329,9 @@ impl Frameworks {
         self.budgets.charge(principal, bytes, operations.charge());
     }
 
-    /// Checks the number and size of the unknown frameworks in an agent's registration, before the master adds them.
-    /// These frameworks have no authenticated principal, so they count against the memory budget of unauthenticated
-    /// callers.
+    /// Checks the number and size of the unknown frameworks in an agent's registration, before the
+    /// master adds them. These frameworks have no authenticated principal, so they count against
+    /// the memory budget of unauthenticated callers.
     pub(crate) fn check_reported(&self, frameworks: &[v1::FrameworkInfo]) -> Result<(), Refusal> {
         let is_unknown = |info: &&v1::FrameworkInfo| {
             let id = info.id.as_ref().map(|id| id.value.as_str());
@@ -341,8 +353,8 @@ impl Frameworks {
         if extra == 0 { Ok(()) } else { self.budgets.check(&None, extra) }
     }
 
-    /// Checks that each budget equals the sum over the stored frameworks, tasks and executors. `executor_bytes` returns
-    /// the size of an executor's description.
+    /// Checks that each budget equals the sum over the stored frameworks, tasks and executors.
+    /// `executor_bytes` returns the size of an executor's description.
     pub(crate) fn check_budgets(
         &self,
         executor_bytes: impl Fn(&Framework) -> usize,

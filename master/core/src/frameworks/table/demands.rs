@@ -32,7 +32,8 @@ impl DemandCost {
 }
 
 impl Framework {
-    /// Checks that the demands of a top-level role leave a part of the `free` allocator work to the other roles.
+    /// Checks that the demands of a top-level role leave a part of the `free` allocator work to the
+    /// other roles.
     fn check_work_share(&self, role: &str, extra: usize, free: usize) -> Result<(), Refusal> {
         if extra == 0 || self.roles.len() == 1 {
             return Ok(());
@@ -55,7 +56,8 @@ impl Frameworks {
     /// Replaces the cost of the framework's demands in `role`.
     ///
     /// # Errors
-    /// Fails without changes if the cost grows beyond a budget of the framework's principal, or the role's share.
+    /// Fails without changes if the cost grows beyond a budget of the framework's principal, or the
+    /// role's share.
     pub(crate) fn charge_demands(
         &mut self,
         id: &FrameworkId,
@@ -75,8 +77,8 @@ impl Frameworks {
         Ok(())
     }
 
-    /// Releases the cost of the demands that have ended: all demands of a disconnected framework, and those in the
-    /// roles that the framework has left.
+    /// Releases the cost of the demands that have ended: all demands of a disconnected framework,
+    /// and those in the roles that the framework has left.
     pub(super) fn release_ended_demands(&mut self, id: &FrameworkId) {
         let Some(framework) = self.by_id.get_mut(id) else { return };
         for (role, cost) in std::mem::take(&mut framework.demand_costs) {

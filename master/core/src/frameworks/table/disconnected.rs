@@ -1,8 +1,9 @@
 //! Limits the number of disconnected frameworks per principal.
 //!
-//! A framework stays known for its whole failover timeout, even if it never returns. A scheduler that subscribes with a
-//! new id after each crash leaves a framework behind each time. Beyond the limit, the idle framework that has been
-//! disconnected longest is removed. A framework with running tasks is never removed for this reason.
+//! A framework stays known for its whole failover timeout, even if it never returns. A scheduler
+//! that subscribes with a new id after each crash leaves a framework behind each time. Beyond the
+//! limit, the idle framework that has been disconnected longest is removed. A framework with
+//! running tasks is never removed for this reason.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,13 +14,13 @@ use super::{Framework, Frameworks};
 /// Maximum number of disconnected frameworks per principal.
 pub(crate) const DISCONNECTED_MAX: usize = 1000;
 
-/// Disconnected frameworks by the principal that subscribed them, in order of disconnection. Unauthenticated frameworks
-/// share one list.
+/// Disconnected frameworks by the principal that subscribed them, in order of disconnection.
+/// Unauthenticated frameworks share one list.
 #[derive(Debug, Default)]
 pub(super) struct DisconnectedFrameworks {
     by_principal: BTreeMap<Option<Principal>, BTreeSet<(u64, FrameworkId)>>,
-    /// Frameworks that are known only from the reports of agents. They do not count towards the limit, so that an agent
-    /// cannot evict other frameworks by inventing frameworks.
+    /// Frameworks that are known only from the reports of agents. They do not count towards the
+    /// limit, so that an agent cannot evict other frameworks by inventing frameworks.
     unclaimed: BTreeSet<FrameworkId>,
 }
 
@@ -53,8 +54,8 @@ impl Frameworks {
         self.disconnected.unclaimed.iter().filter_map(|id| self.by_id.get(id))
     }
 
-    /// If the principal has more than `DISCONNECTED_MAX` disconnected frameworks, returns all of them in order of
-    /// disconnection. Otherwise returns nothing.
+    /// If the principal has more than `DISCONNECTED_MAX` disconnected frameworks, returns all of
+    /// them in order of disconnection. Otherwise returns nothing.
     pub(crate) fn surplus_disconnected(
         &self,
         principal: &Option<Principal>,

@@ -20,8 +20,8 @@ use crate::operations::OperationsOfFramework;
 use crate::tasks::{TaskMut, Tasks};
 use crate::validation::ConstraintsOfRoles;
 
-/// A framework that is connected, or disconnected within its failover timeout. Only [`Frameworks`] sets the private
-/// fields, because its indexes and budgets depend on them.
+/// A framework that is connected, or disconnected within its failover timeout. Only [`Frameworks`]
+/// sets the private fields, because its indexes and budgets depend on them.
 #[derive(Debug)]
 pub(crate) struct Framework {
     pub(in crate::frameworks) id: FrameworkId,
@@ -33,7 +33,8 @@ pub(crate) struct Framework {
     pub(super) bytes_by_role: Budget<String>,
     /// The roles to which the framework is subscribed, derived from `info`.
     pub(super) roles: BTreeSet<String>,
-    /// The framework's offer constraints. They are not persisted, so they are empty until the framework subscribes.
+    /// The framework's offer constraints. They are not persisted, so they are empty until the
+    /// framework subscribes.
     pub(in crate::frameworks) offer_constraints: Arc<OfferConstraints>,
     /// The cost of the framework's demands, by role. The allocator has the demands themselves.
     pub(super) demand_costs: BTreeMap<String, DemandCost>,
@@ -47,7 +48,8 @@ pub(crate) struct Framework {
     pub(in crate::frameworks) failover_due_ns: Option<u64>,
     /// Monotonic time since which the framework is disconnected.
     pub(super) disconnected_ns: Option<u64>,
-    /// True if the framework is known from the registry or from an agent, and has not subscribed to this master yet.
+    /// True if the framework is known from the registry or from an agent, and has not subscribed to
+    /// this master yet.
     pub(in crate::frameworks) recovered: bool,
     /// Time of the first subscription, or 0 if the framework has never subscribed.
     pub(in crate::frameworks) registered_unix_ns: i64,
@@ -94,8 +96,8 @@ impl Framework {
         }
     }
 
-    /// Moves the tasks from `before`, the framework's previous record, into this record. A follower master needs this
-    /// when a log entry replaces the framework's record.
+    /// Moves the tasks from `before`, the framework's previous record, into this record. A follower
+    /// master needs this when a log entry replaces the framework's record.
     pub(crate) fn keep_tasks(&mut self, before: Self) {
         self.tasks = before.tasks;
     }
@@ -114,12 +116,14 @@ impl Framework {
         &self.offers
     }
 
-    /// Returns the operations, such as RESERVE, for which the framework set an operation id to get status updates.
+    /// Returns the operations, such as RESERVE, for which the framework set an operation id to get
+    /// status updates.
     pub(crate) fn operations(&self) -> &OperationsOfFramework {
         &self.operations
     }
 
-    /// Returns the framework's outstanding offers for modification. Only `Offers` can add or remove entries.
+    /// Returns the framework's outstanding offers for modification. Only `Offers` can add or remove
+    /// entries.
     pub(crate) fn offers_mut(&mut self) -> &mut OfferIds {
         &mut self.offers
     }
@@ -129,13 +133,14 @@ impl Framework {
         self.registered_unix_ns = record.since_unix_ns;
     }
 
-    /// Returns the update that writes the framework's current state to the API view (the copy of the state that serves
-    /// reads).
+    /// Returns the update that writes the framework's current state to the API view (the copy of
+    /// the state that serves reads).
     pub(crate) fn to_view(&self) -> ViewChange {
         let connected = self.stream.is_some();
         let (mut info, owner) = (self.info.clone(), self.owner());
         if owner == FrameworkOwner::Unknown {
-            // Clients of Mesos take this field for authenticated if the masters require authentication.
+            // Clients of Mesos take this field for authenticated if the masters require
+            // authentication.
             info.principal = None;
         }
         ViewChange::Framework {
@@ -271,8 +276,8 @@ pub(crate) fn has_capability(info: &v1::FrameworkInfo, capability: Capability) -
     info.capabilities.iter().any(|c| c.r#type == Some(capability as i32))
 }
 
-/// Returns the roles of a framework: the field `roles` if it has the MULTI_ROLE capability, otherwise the field `role`
-/// (`*` if unset).
+/// Returns the roles of a framework: the field `roles` if it has the MULTI_ROLE capability,
+/// otherwise the field `role` (`*` if unset).
 pub(crate) fn roles_of(info: &v1::FrameworkInfo) -> BTreeSet<String> {
     if has_capability(info, Capability::MultiRole) {
         info.roles.iter().cloned().collect()

@@ -1,4 +1,5 @@
-//! Tests of framework state changes, and of the invariant check with deliberately corrupted indexes.
+//! Tests of framework state changes, and of the invariant check with deliberately corrupted
+//! indexes.
 
 use mezzo_proto::v1;
 

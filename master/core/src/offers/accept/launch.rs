@@ -57,7 +57,8 @@ impl Master {
         }
     }
 
-    /// Records the tasks and their executor, and adds their placements and the agent's message to the transaction.
+    /// Records the tasks and their executor, and adds their placements and the agent's message to
+    /// the transaction.
     pub(super) fn record_launch(
         &mut self,
         transaction: &mut AcceptTransaction,
@@ -117,7 +118,8 @@ impl Master {
         transaction.messages.push(message);
     }
 
-    /// Rejects a launch that has an operation id. Launches are reported through task statuses instead.
+    /// Rejects a launch that has an operation id. Launches are reported through task statuses
+    /// instead.
     pub(super) fn refuse_launch_id(
         &mut self,
         now: Now,

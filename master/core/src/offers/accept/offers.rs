@@ -14,7 +14,8 @@ use crate::size::{shortened, tasks_of};
 use crate::tasks::{from_master, lost_or};
 
 impl Master {
-    /// Checks that all offers are outstanding, distinct, owned by the framework, and for one agent and one role.
+    /// Checks that all offers are outstanding, distinct, owned by the framework, and for one agent
+    /// and one role.
     pub(super) fn check_offers(
         &self,
         framework: &FrameworkId,

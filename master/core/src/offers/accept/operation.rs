@@ -1,5 +1,5 @@
-//! Resource operations in an ACCEPT, such as RESERVE and CREATE. Each is validated and applied before the agent
-//! confirms it, so that later operations of the same ACCEPT see its result.
+//! Resource operations in an ACCEPT, such as RESERVE and CREATE. Each is validated and applied
+//! before the agent confirms it, so that later operations of the same ACCEPT see its result.
 
 use std::collections::BTreeSet;
 
@@ -13,21 +13,22 @@ use crate::master::Master;
 use crate::refusal::{Refusal, conflict, invalid};
 use crate::validation;
 
-/// Maximum number of unacknowledged operations per framework. The limit exists because each such operation takes space
-/// in the registry and on an agent.
+/// Maximum number of unacknowledged operations per framework. The limit exists because each such
+/// operation takes space in the registry and on an agent.
 const OPERATIONS_MAX: usize = 10_000;
 
-/// Maximum memory of an agent's unacknowledged operations. The agent reports them in its registration message, which is
-/// limited to 64 MiB.
+/// Maximum memory of an agent's unacknowledged operations. The agent reports them in its
+/// registration message, which is limited to 64 MiB.
 const AGENT_BYTES_MAX: usize = 24 << 20;
 
-/// Maximum memory of a framework's unacknowledged operations. The same limit applies to a principal's operations on one
-/// agent, so that a single principal cannot use up [`AGENT_BYTES_MAX`].
+/// Maximum memory of a framework's unacknowledged operations. The same limit applies to a
+/// principal's operations on one agent, so that a single principal cannot use up
+/// [`AGENT_BYTES_MAX`].
 const FRAMEWORK_BYTES_MAX: usize = 16 << 20;
 
 impl Master {
-    /// Applies the operation to the unused resources of the offers. A failure is reported to the framework only if the
-    /// operation has an id.
+    /// Applies the operation to the unused resources of the offers. A failure is reported to the
+    /// framework only if the operation has an id.
     pub(super) fn operate(
         &mut self,
         now: Now,
@@ -102,8 +103,9 @@ impl Master {
                 })?;
             (remaining, operation.converted())
         } else {
-            // Try the operation first on a copy of the resources without allocation roles, and discard the result. If
-            // the operation fails, the error message is then not cluttered with those roles.
+            // Try the operation first on a copy of the resources without allocation roles, and
+            // discard the result. If the operation fails, the error message is then not cluttered
+            // with those roles.
             transaction
                 .remaining
                 .unallocated()
@@ -137,7 +139,8 @@ impl Master {
         Ok(())
     }
 
-    /// Checks that the framework may begin an operation with this id, which the master keeps until its acknowledgement.
+    /// Checks that the framework may begin an operation with this id, which the master keeps until
+    /// its acknowledgement.
     pub(crate) fn check_operation_id(
         &self,
         framework: &Framework,
@@ -191,14 +194,15 @@ impl Master {
         }
     }
 
-    /// Returns the volumes of a DESTROY that tasks on the agent use, without allocation roles. The result is empty for
-    /// other operations.
+    /// Returns the volumes of a DESTROY that tasks on the agent use, without allocation roles. The
+    /// result is empty for other operations.
     pub(crate) fn used_volumes(&self, agent: &AgentId, operation: &ResourceOperation) -> Resources {
         let ResourceOperation::Destroy { volumes } = operation else { return Resources::new() };
         let Some(agent) = self.agents.get(agent) else { return Resources::new() };
         let tasks = agent.tasks().iter().filter_map(|(f, task)| self.frameworks.task(f, task));
         let held = tasks.filter(|task| task.holds_resources).flat_map(|task| task.resources.iter());
-        // Compare only keys, because thousands of tasks can share volumes that have thousands of labels.
+        // Compare only keys, because thousands of tasks can share volumes that have thousands of
+        // labels.
         let mut unused: BTreeSet<_> = volumes.iter().filter_map(Resource::volume_key).collect();
         for key in held.filter_map(Resource::volume_key) {
             unused.remove(&key);

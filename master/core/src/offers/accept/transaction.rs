@@ -1,4 +1,5 @@
-//! Applies the operations of an ACCEPT in order, each to the resources that earlier operations left.
+//! Applies the operations of an ACCEPT in order, each to the resources that earlier operations
+//! left.
 
 use bytes::Bytes;
 use mezzo_proto::internal::v1::master_to_agent;
@@ -12,19 +13,21 @@ use crate::master::Master;
 use crate::offers::launch::{EarlierLaunches, EncodedTasks, is_launch};
 use crate::tasks::LaunchPosition;
 
-/// The state of one ACCEPT while it is processed: the unused resources of its offers, and the records and messages that
-/// are committed and sent together after its last operation.
+/// The state of one ACCEPT while it is processed: the unused resources of its offers, and the
+/// records and messages that are committed and sent together after its last operation.
 pub(super) struct AcceptTransaction {
     pub(super) framework: FrameworkId,
     pub(super) agent: AgentId,
     /// The role that the offers are allocated to.
     pub(super) role: String,
-    /// Offered resources that earlier operations have not used, with `role` as their allocation role.
+    /// Offered resources that earlier operations have not used, with `role` as their allocation
+    /// role.
     pub(super) remaining: Resources,
-    /// Shared volumes in the offers, including volumes already in use: any number of tasks in this ACCEPT may use them.
+    /// Shared volumes in the offers, including volumes already in use: any number of tasks in this
+    /// ACCEPT may use them.
     pub(super) shared: Resources,
-    /// Volumes that this ACCEPT has grown or shrunk. Later operations of the same ACCEPT cannot use them; they go back
-    /// to the allocator.
+    /// Volumes that this ACCEPT has grown or shrunk. Later operations of the same ACCEPT cannot use
+    /// them; they go back to the allocator.
     pub(super) resized: Resources,
     /// Resources of the offers before the first operation.
     pub(super) offered: Resources,
@@ -56,8 +59,8 @@ impl AcceptTransaction {
         }
     }
 
-    /// Returns the resources that the next task of this ACCEPT may use: the unused part of the offers, plus all their
-    /// shared volumes.
+    /// Returns the resources that the next task of this ACCEPT may use: the unused part of the
+    /// offers, plus all their shared volumes.
     pub(super) fn available(&self) -> Resources {
         if self.shared.is_empty() {
             return self.remaining.clone();
@@ -69,8 +72,8 @@ impl AcceptTransaction {
 /// Resources that an ACCEPT has not used.
 pub(super) struct Leftovers {
     pub(super) agent: AgentId,
-    /// Resources that the operations of the ACCEPT created, such as new reservations and volumes, and that no task
-    /// uses.
+    /// Resources that the operations of the ACCEPT created, such as new reservations and volumes,
+    /// and that no task uses.
     pub(super) created: Resources,
     /// Offered resources that no operation used or changed.
     pub(super) declined: Resources,
@@ -99,9 +102,9 @@ impl Master {
         }
     }
 
-    /// Subtracts `wanted`, which must be available, from the unused resources of the offers. A shared volume is
-    /// allocated once for each task that uses it. If the offers have no copy of the volume left, an additional copy is
-    /// allocated to the framework.
+    /// Subtracts `wanted`, which must be available, from the unused resources of the offers. A
+    /// shared volume is allocated once for each task that uses it. If the offers have no copy of
+    /// the volume left, an additional copy is allocated to the framework.
     pub(super) fn take(&mut self, transaction: &mut AcceptTransaction, wanted: &Resources) {
         let extra_shared = wanted.shared().without(&transaction.remaining.shared());
         if !extra_shared.is_empty() {
@@ -110,7 +113,8 @@ impl Master {
         transaction.remaining = transaction.remaining.without(wanted);
     }
 
-    /// Commits the results of an ACCEPT together, then sends the messages to the agent. Returns the unused resources.
+    /// Commits the results of an ACCEPT together, then sends the messages to the agent. Returns the
+    /// unused resources.
     pub(super) fn commit_transaction(&mut self, transaction: AcceptTransaction) -> Leftovers {
         let AcceptTransaction {
             agent,
@@ -151,8 +155,9 @@ impl Master {
         messages: Vec<master_to_agent::Message>,
         position: Position,
     ) {
-        // The agent is always connected here, because its offers are rescinded when its connection closes. Even if a
-        // launch were not sent, the task is in the registry, so the framework would be notified of its loss.
+        // The agent is always connected here, because its offers are rescinded when its connection
+        // closes. Even if a launch were not sent, the task is in the registry, so the framework
+        // would be notified of its loss.
         if let Some(link) = self.agents.get(agent).and_then(|a| a.link()) {
             for message in messages {
                 self.output.send_agent(link, message, position);
@@ -160,8 +165,8 @@ impl Master {
         }
     }
 
-    /// Returns the sequence number for the agent's next launch or operation. The agent uses the number to apply each
-    /// message only once.
+    /// Returns the sequence number for the agent's next launch or operation. The agent uses the
+    /// number to apply each message only once.
     pub(crate) fn next_launch_position(&mut self, agent: &AgentId) -> Option<LaunchPosition> {
         Some(self.agents.get_mut(agent)?.next_launch(self.term))
     }

@@ -1,7 +1,7 @@
 //! Limits the work that the operations and tasks of one ACCEPT can cause.
 //!
-//! The master and the allocator scan an agent's resources several times per operation and task. With thousands of
-//! reservations, one call could otherwise block the master.
+//! The master and the allocator scan an agent's resources several times per operation and task.
+//! With thousands of reservations, one call could otherwise block the master.
 
 use mezzo_proto::v1;
 use mezzo_proto::v1::scheduler::call;
@@ -13,11 +13,12 @@ use crate::offers::Offer;
 use crate::refusal::{Refusal, too_large};
 use crate::size::{resource_bytes, resource_lists, tasks_of};
 
-/// Maximum estimated work per ACCEPT, counted in resources scanned. This much takes about a tenth of a second.
+/// Maximum estimated work per ACCEPT, counted in resources scanned. This much takes about a tenth
+/// of a second.
 const WORK_MAX: usize = 1_500_000;
 
-/// Estimated number of times that one operation scans the agent's resources. Each resource named in the operation adds
-/// one more scan.
+/// Estimated number of times that one operation scans the agent's resources. Each resource named in
+/// the operation adds one more scan.
 const PASSES: usize = 64;
 
 /// This many bytes of reservation labels take as long to scan as one additional resource.
@@ -26,8 +27,9 @@ const LABEL_BYTES: usize = 2048;
 /// Minimum work of checking which volumes one task uses, counted in resources scanned.
 const TASK_WORK: usize = 4;
 
-/// In the work estimate for a launch, a resource counts as 1, plus 1 for every `LAUNCH_BYTES` of its size. The value is
-/// lower than [`LABEL_BYTES`], because this estimate is not multiplied by [`PASSES`].
+/// In the work estimate for a launch, a resource counts as 1, plus 1 for every `LAUNCH_BYTES` of
+/// its size. The value is lower than [`LABEL_BYTES`], because this estimate is not multiplied by
+/// [`PASSES`].
 const LAUNCH_BYTES: usize = 64;
 
 /// Number of launches that stay within [`WORK_MAX`] on any agent, and therefore need no estimate.
@@ -45,7 +47,8 @@ impl Master {
         Some((offer, self.agents.get(&offer.agent)?))
     }
 
-    /// Checks the work of the launches. Each launch copies and sorts the offered resources, even if it fails.
+    /// Checks the work of the launches. Each launch copies and sorts the offered resources, even if
+    /// it fails.
     fn check_launch_work(&self, accept: &call::Accept) -> Result<(), Refusal> {
         let operations = &accept.operations;
         let groups = operations.iter().filter(|operation| operation.launch_group.is_some()).count();
@@ -54,8 +57,8 @@ impl Master {
             return Ok(());
         }
         let Some((offer, agent)) = self.first_offer(accept) else { return Ok(()) };
-        // The reservations of other roles count only if a task uses a shared volume. The allocator then recomputes all
-        // free resources of the agent.
+        // The reservations of other roles count only if a task uses a shared volume. The allocator
+        // then recomputes all free resources of the agent.
         let mut requested = operations.iter().flat_map(tasks_of).flat_map(|task| &task.resources);
         let scanned = if requested.any(|resource| resource.shared.is_some()) {
             agent.total().to_proto()
@@ -113,7 +116,8 @@ impl Master {
         ))
     }
 
-    /// Estimates the work of scanning the resources of the agent's tasks and of the tasks that the call launches.
+    /// Estimates the work of scanning the resources of the agent's tasks and of the tasks that the
+    /// call launches.
     fn destroy_work(&self, agent: &Agent, accept: &call::Accept) -> usize {
         let existing = agent.tasks().iter().filter_map(|(f, task)| self.frameworks.task(f, task));
         let existing = existing.map(|task| task.resources.iter().count());
@@ -122,7 +126,8 @@ impl Master {
     }
 }
 
-/// Returns whether the launches of a COMMIT, on all its agents together, stay within the work limit.
+/// Returns whether the launches of a COMMIT, on all its agents together, stay within the work
+/// limit.
 pub(in crate::offers) fn is_within_launch_work(
     commit: &[call::commit::Agent],
     agents: &Agents,
@@ -143,8 +148,8 @@ fn launch_weight(resource: &v1::Resource) -> usize {
     1 + resource_bytes(resource) / LAUNCH_BYTES
 }
 
-/// Estimates the cost of scanning `resources`. Each resource counts as 1, plus 1 for every `LABEL_BYTES` of its size,
-/// which consists mostly of reservation labels.
+/// Estimates the cost of scanning `resources`. Each resource counts as 1, plus 1 for every
+/// `LABEL_BYTES` of its size, which consists mostly of reservation labels.
 fn weight(resources: &[v1::Resource]) -> usize {
     resources.iter().map(|resource| 1 + resource_bytes(resource) / LABEL_BYTES).sum()
 }

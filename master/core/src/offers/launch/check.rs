@@ -38,7 +38,8 @@ pub(in crate::offers) struct LaunchChecker<'a> {
 }
 
 impl LaunchChecker<'_> {
-    /// Returns the part of `available` that the launch needs, and adds the size of the launch to `earlier`.
+    /// Returns the part of `available` that the launch needs, and adds the size of the launch to
+    /// `earlier`.
     pub(in crate::offers) fn check(
         &self,
         launch: &Launch,
@@ -46,7 +47,8 @@ impl LaunchChecker<'_> {
         available: &Resources,
         earlier: &mut EarlierLaunches,
     ) -> Result<RequiredResources, Refusal> {
-        // Check the sizes first, because authorization parses the executor's container once for each task.
+        // Check the sizes first, because authorization parses the executor's container once for
+        // each task.
         let task_bytes = self.measure(launch, earlier)?;
         self.authorize(launch, agent)?;
         let required = self.validate(launch, agent, available, earlier)?;
@@ -62,7 +64,8 @@ impl LaunchChecker<'_> {
         Ok(required)
     }
 
-    /// Makes later checks treat the tasks and the executor of a launch as existing, although they are not recorded yet.
+    /// Makes later checks treat the tasks and the executor of a launch as existing, although they
+    /// are not recorded yet.
     pub(in crate::offers) fn assume_recorded(
         &self,
         valid: &ValidLaunch,
@@ -76,7 +79,8 @@ impl LaunchChecker<'_> {
         }
     }
 
-    /// Checks the size limits for each task and for the whole call. Returns the size of the call's tasks so far.
+    /// Checks the size limits for each task and for the whole call. Returns the size of the call's
+    /// tasks so far.
     fn measure(&self, launch: &Launch, earlier: &EarlierLaunches) -> Result<usize, Refusal> {
         launch.executor().map_or(Ok(()), size::executor)?;
         let info_bytes = self.framework.info_bytes();

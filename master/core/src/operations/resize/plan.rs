@@ -8,7 +8,8 @@ use crate::refusal::{Refusal, conflict, invalid};
 use crate::tasks::Task;
 use crate::validation;
 
-/// Maximum number of entries in a request. Each of the two resources may be split over a few reservations.
+/// Maximum number of entries in a request. Each of the two resources may be split over a few
+/// reservations.
 const ENTRIES_MAX: usize = 32;
 
 /// Completes the refusal of a resize for the reply.
@@ -98,8 +99,8 @@ fn check_task(task: &Task, agent: &Agent) -> Result<(), Refusal> {
     })
 }
 
-/// Changes the sum of `current`, the parts of one resource, to `amount`. The unreserved part shrinks first. Growth goes
-/// to the unreserved part too, unless all parts are reserved.
+/// Changes the sum of `current`, the parts of one resource, to `amount`. The unreserved part
+/// shrinks first. Growth goes to the unreserved part too, unless all parts are reserved.
 fn scaled(current: &Resources, name: &str, amount: Scalar) -> Resources {
     let mut parts = Vec::from_iter(current.iter().cloned());
     parts.sort_by_key(|part| part.reservations.is_empty());

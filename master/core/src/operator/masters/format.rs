@@ -1,10 +1,12 @@
-//! Registry formats ensure that masters replicate only commands and fields that all of them support.
+//! Registry formats ensure that masters replicate only commands and fields that all of them
+//! support.
 //!
-//! A master that applied a partly unknown command would end up with a different state, and would notice only after
-//! becoming the leader. Every new command or field therefore belongs to a format, a cluster-wide version number.
-//! Masters report the newest format that they support. Once all of them support a format, the leader raises the
-//! cluster's format through the log. The format is never lowered. A master that does not support the cluster's format
-//! refuses to open the store and cannot join the cluster.
+//! A master that applied a partly unknown command would end up with a different state, and would
+//! notice only after becoming the leader. Every new command or field therefore belongs to a format,
+//! a cluster-wide version number. Masters report the newest format that they support. Once all of
+//! them support a format, the leader raises the cluster's format through the log. The format is
+//! never lowered. A master that does not support the cluster's format refuses to open the store and
+//! cannot join the cluster.
 //!
 //! | format | what came with it |
 //! |---|---|
@@ -45,8 +47,8 @@ pub enum TooNew {
     Command,
 }
 
-/// Checks that a master that supports formats up to `supported` can apply `batch`. Skipping unknown content
-/// would make its state diverge.
+/// Checks that a master that supports formats up to `supported` can apply `batch`. Skipping unknown
+/// content would make its state diverge.
 ///
 /// # Errors
 /// Fails if the batch contains an unknown command or a newer format.
@@ -109,8 +111,8 @@ impl Master {
         ))
     }
 
-    /// Records the software release of each master in `versions`, and the newest registry format that it
-    /// supports. Masters that are not listed stay unchanged.
+    /// Records the software release of each master in `versions`, and the newest registry format
+    /// that it supports. Masters that are not listed stay unchanged.
     pub(crate) fn record_master_versions(&mut self, versions: Vec<MasterRecord>) -> Outcome {
         let mut changed = Vec::new();
         for MasterRecord { node_id, release, format, .. } in versions {
@@ -133,8 +135,8 @@ impl Master {
     fn raise_format(&mut self) {
         let common =
             self.masters.by_node.values().map(|master| master.format).min().unwrap_or_default();
-        // `common` covers only the listed masters, and this master may already have been removed from the list. So also
-        // cap it at the newest format that this master supports.
+        // `common` covers only the listed masters, and this master may already have been removed
+        // from the list. So also cap it at the newest format that this master supports.
         let common = common.min(NEWEST_FORMAT);
         if common > self.masters.format {
             self.masters.format = common;

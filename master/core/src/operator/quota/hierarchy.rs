@@ -21,8 +21,8 @@ pub(super) struct ExceedsParent {
     own: Scalar,
 }
 
-/// The sum of an amount over the children of each role. A child counts with its own amount, or with the sum of its
-/// children if that is larger.
+/// The sum of an amount over the children of each role. A child counts with its own amount, or with
+/// the sum of its children if that is larger.
 pub(super) struct NestedSums<'a>(BTreeMap<&'a str, Quantities>);
 
 impl<'a> NestedSums<'a> {
@@ -63,8 +63,8 @@ impl<'a> NestedSums<'a> {
     }
 }
 
-/// Checks that the guarantees of sub-roles fit into the quotas of their ancestors. An ancestor that does not name a
-/// resource does not restrict the resource.
+/// Checks that the guarantees of sub-roles fit into the quotas of their ancestors. An ancestor that
+/// does not name a resource does not restrict the resource.
 pub(super) fn check(quotas: &[&QuotaConfig]) -> Result<(), ExceedsParent> {
     let sums = NestedSums::of_guarantees(quotas);
     for quota in quotas.iter().filter(|quota| sums.0.contains_key(quota.role.as_str())) {

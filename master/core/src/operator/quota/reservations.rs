@@ -1,8 +1,9 @@
 //! Quota limits and guarantees for reservations through the operator API.
 //!
-//! A framework can reserve only offered resources, and offers already respect quota limits and other roles' guarantees.
-//! An operator call needs no offer, so it needs its own check. A quota is not enforced for a caller that has permission
-//! to update it, because that caller could change the quota anyway.
+//! A framework can reserve only offered resources, and offers already respect quota limits and
+//! other roles' guarantees. An operator call needs no offer, so it needs its own check. A quota is
+//! not enforced for a caller that has permission to update it, because that caller could change the
+//! quota anyway.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +18,8 @@ use super::hierarchy::NestedSums;
 use crate::master::Master;
 use crate::refusal::{Refusal, conflict};
 
-/// A planned change of the quota consumption, by role. The amounts of a role include those of its sub-roles.
+/// A planned change of the quota consumption, by role. The amounts of a role include those of its
+/// sub-roles.
 #[derive(Default)]
 struct ConsumptionChange<'a> {
     added: BTreeMap<&'a str, Quantities>,
@@ -40,8 +42,9 @@ impl<'a> ConsumptionChange<'a> {
 }
 
 impl Master {
-    /// Checks that an operator's operation respects the quotas. Treats offers to `rescindable` roles as already
-    /// rescinded, so call [`Self::rescind_for_reservation`] after applying the operation.
+    /// Checks that an operator's operation respects the quotas. Treats offers to `rescindable`
+    /// roles as already rescinded, so call [`Self::rescind_for_reservation`] after applying the
+    /// operation.
     pub(crate) fn check_quotas(
         &self,
         principal: Option<&str>,
@@ -60,8 +63,8 @@ impl Master {
         })
     }
 
-    /// After a reservation, rescinds the offers that no longer fit into the quotas. Rescinds only offers to
-    /// `rescindable` roles.
+    /// After a reservation, rescinds the offers that no longer fit into the quotas. Rescinds only
+    /// offers to `rescindable` roles.
     pub(crate) fn rescind_for_reservation(
         &mut self,
         now: Now,
@@ -100,7 +103,8 @@ impl Master {
         if taken.is_empty() {
             return;
         }
-        // This may rescind more offers than necessary. The allocator offers the surplus again immediately.
+        // This may rescind more offers than necessary. The allocator offers the surplus again
+        // immediately.
         for (offer, offered) in self.offers_to(rescindable) {
             if taken.iter().any(|name| !offered.get(name).is_zero()) {
                 self.rescind_offer(now, &offer);
@@ -108,9 +112,9 @@ impl Master {
         }
     }
 
-    /// Returns whether the operation respects the quotas even if no offer is rescinded. This check uses only the
-    /// allocator's sums. If it passes, the offers need not be scanned, because rescinding an offer only makes more
-    /// room.
+    /// Returns whether the operation respects the quotas even if no offer is rescinded. This check
+    /// uses only the allocator's sums. If it passes, the offers need not be scanned, because
+    /// rescinding an offer only makes more room.
     fn fits_without_rescinding(
         &self,
         principal: Option<&str>,
@@ -125,8 +129,9 @@ impl Master {
         if enforced.all(|quota| quota.guarantees.is_empty()) {
             return true;
         }
-        // The free resources must cover the reservation as well as the unmet guarantees. Otherwise the reservation
-        // could take resources from an offer that currently fulfils a role's guarantee.
+        // The free resources must cover the reservation as well as the unmet guarantees. Otherwise
+        // the reservation could take resources from an offer that currently fulfils a role's
+        // guarantee.
         let mut needed = self.unmet_guarantees(principal, &change).total();
         for (_, added) in top_level(&change.added) {
             needed.add_all(added);
@@ -134,7 +139,8 @@ impl Master {
         self.allocator.quota_headroom().contains(&needed)
     }
 
-    /// Checks the operation against the quotas as if all offers to `ignored` roles were rescinded. Scans all offers.
+    /// Checks the operation against the quotas as if all offers to `ignored` roles were rescinded.
+    /// Scans all offers.
     fn check_without_offers(
         &self,
         principal: Option<&str>,
@@ -192,8 +198,8 @@ impl Master {
         Ok(())
     }
 
-    /// Checks that the change leaves enough free resources for all quota guarantees. As with offers, a role may always
-    /// reserve up to its own guarantee.
+    /// Checks that the change leaves enough free resources for all quota guarantees. As with
+    /// offers, a role may always reserve up to its own guarantee.
     fn check_guarantees(
         &self,
         principal: Option<&str>,
@@ -219,7 +225,8 @@ impl Master {
         Ok(())
     }
 
-    /// Returns the amounts by which the unmet guarantees would exceed the free resources after the change.
+    /// Returns the amounts by which the unmet guarantees would exceed the free resources after the
+    /// change.
     fn missing_headroom(
         &self,
         principal: Option<&str>,
@@ -237,8 +244,8 @@ impl Master {
         missing
     }
 
-    /// Returns the sums of the guarantees that would be unmet after the change. Quotas that `principal` may update do
-    /// not count.
+    /// Returns the sums of the guarantees that would be unmet after the change. Quotas that
+    /// `principal` may update do not count.
     fn unmet_guarantees(
         &self,
         principal: Option<&str>,
@@ -250,7 +257,8 @@ impl Master {
         )
     }
 
-    /// Returns the sums of the amounts that the `selected` roles would lack of their guarantees after the change.
+    /// Returns the sums of the amounts that the `selected` roles would lack of their guarantees
+    /// after the change.
     fn shortfalls(
         &self,
         selected: &dyn Fn(&str) -> bool,
@@ -285,7 +293,8 @@ impl Master {
             .then(|| allocator_quota(quota))
     }
 
-    /// Returns the offers to the `selected` roles, each with the amounts that it adds to its role's quota consumption.
+    /// Returns the offers to the `selected` roles, each with the amounts that it adds to its role's
+    /// quota consumption.
     fn offers_to(&self, selected: &dyn Fn(&str) -> bool) -> Vec<(OfferId, Quantities)> {
         self.offers
             .iter()

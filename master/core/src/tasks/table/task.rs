@@ -17,8 +17,8 @@ use crate::size;
 use crate::statistics::Statistics;
 use crate::tasks::from_master;
 
-/// Sequence number of a launch or operation among the messages sent to one agent. It consists of the leader's raft term
-/// and a counter within that term.
+/// Sequence number of a launch or operation among the messages sent to one agent. It consists of
+/// the leader's raft term and a counter within that term.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct LaunchPosition {
     pub(crate) term: u64,
@@ -37,8 +37,8 @@ impl From<mezzo_proto::internal::v1::LaunchPosition> for LaunchPosition {
     }
 }
 
-/// The master's record of a task. It exists from the launch until the framework acknowledges the task's terminal
-/// update.
+/// The master's record of a task. It exists from the launch until the framework acknowledges the
+/// task's terminal update.
 #[derive(Debug)]
 pub(crate) struct Task {
     pub(crate) framework: FrameworkId,
@@ -52,38 +52,44 @@ pub(crate) struct Task {
     pub(crate) is_resizing: bool,
     pub(crate) launch: LaunchPosition,
     pub(crate) executor: Option<ExecutorId>,
-    /// True once the master has seen the TaskInfo, at launch or when the agent reregisters. This record does not store
-    /// the TaskInfo, because it is large; only the API view (the copy of the state that serves reads) keeps its fields.
+    /// True once the master has seen the TaskInfo, at launch or when the agent reregisters. This
+    /// record does not store the TaskInfo, because it is large; only the API view (the copy of the
+    /// state that serves reads) keeps its fields.
     pub(crate) described: bool,
-    /// Size of the TaskInfo fields that the API view (the copy of the state that serves reads) stores.
+    /// Size of the TaskInfo fields that the API view (the copy of the state that serves reads)
+    /// stores.
     pub(super) bytes: usize,
     /// Size of the task's largest stored status, which is charged to the principal's memory budget.
     pub(crate) status_bytes: usize,
-    /// The latest state that the agent reported. It can be ahead of `last_status`, and decides whether the task holds
-    /// its resources.
+    /// The latest state that the agent reported. It can be ahead of `last_status`, and decides
+    /// whether the task holds its resources.
     pub(crate) state: TaskState,
     /// Newest status that was sent to the framework, acknowledged or not.
     pub(crate) last_status: Option<Arc<TaskStatus>>,
-    /// Update that waits for the framework's acknowledgement. It is sent again when the framework resubscribes.
+    /// Update that waits for the framework's acknowledgement. It is sent again when the framework
+    /// resubscribes.
     pub(super) unacknowledged: Option<Arc<TaskStatus>>,
     /// True if the stored update is truncated, so that only the agent can resend it in full.
     pub(crate) only_agent_has_update: bool,
-    /// UUID of the update that the framework acknowledged last. The acknowledgement may not have reached the agent yet.
+    /// UUID of the update that the framework acknowledged last. The acknowledgement may not have
+    /// reached the agent yet.
     pub(super) acknowledged: Option<Uuid16>,
-    /// True while the task's resources count as allocated, normally until the agent reports a terminal state.
+    /// True while the task's resources count as allocated, normally until the agent reports a
+    /// terminal state.
     pub(crate) holds_resources: bool,
-    /// `Some` if a kill was requested. The inner `Option` is the request's kill policy. The kill is resent when the
-    /// agent reregisters.
+    /// `Some` if a kill was requested. The inner `Option` is the request's kill policy. The kill is
+    /// resent when the agent reregisters.
     pub(crate) kill: Option<Option<v1::KillPolicy>>,
     /// Time at which the task's agent was marked unreachable.
     pub(crate) unreachable_since_unix_ns: Option<i64>,
-    /// The state under which the task is counted in the per-state task metrics. After a failover it is `None` until the
-    /// agent reports the task.
+    /// The state under which the task is counted in the per-state task metrics. After a failover it
+    /// is `None` until the agent reports the task.
     pub(crate) counted_state: Option<TaskState>,
 }
 
 impl Task {
-    /// Creates a task record from its ids and resources. Call `describe` once the full `TaskInfo` is known.
+    /// Creates a task record from its ids and resources. Call `describe` once the full `TaskInfo`
+    /// is known.
     pub(crate) fn new(
         (framework, id): (FrameworkId, TaskId),
         agent: AgentId,
@@ -135,12 +141,13 @@ impl Task {
         let limits = info.limits.iter().filter(|(name, _)| is_resizable(name));
         self.limits.extend(limits.map(|(name, limit)| (name.clone(), *limit)));
         self.bytes = size::of_task(info) + size::of_held_role(&self.role);
-        // Each stored resource holds a copy of the role name, even if the framework did not set the role in `info`.
+        // Each stored resource holds a copy of the role name, even if the framework did not set the
+        // role in `info`.
         self.bytes += info.resources.len() * self.role.len();
     }
 
-    /// Returns the number of bytes that the task counts against its principal's memory budget: the stored `TaskInfo`
-    /// fields plus the task's largest status.
+    /// Returns the number of bytes that the task counts against its principal's memory budget: the
+    /// stored `TaskInfo` fields plus the task's largest status.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes + self.status_bytes
     }
@@ -150,7 +157,8 @@ impl Task {
         self.unacknowledged.as_ref()
     }
 
-    /// Returns the state that frameworks see: TASK_UNREACHABLE for a live task on an unreachable agent.
+    /// Returns the state that frameworks see: TASK_UNREACHABLE for a live task on an unreachable
+    /// agent.
     pub(crate) fn visible_state(&self) -> TaskState {
         match self.unreachable_since_unix_ns {
             Some(_) if !mezzo_types::is_terminal(self.state) => TaskState::TaskUnreachable,
@@ -186,8 +194,9 @@ impl Task {
         self.last_status.as_ref().is_some_and(|last| mezzo_types::is_terminal(last.state()))
     }
 
-    /// Returns the final status of a task whose agent will no longer report on it. If the task already has a terminal
-    /// state, that state is kept. Otherwise the status has the state `lost_state`, with `reason` and `message`.
+    /// Returns the final status of a task whose agent will no longer report on it. If the task
+    /// already has a terminal state, that state is kept. Otherwise the status has the state
+    /// `lost_state`, with `reason` and `message`.
     pub(crate) fn final_status(
         &self,
         now: Now,
@@ -231,7 +240,8 @@ impl Task {
         }
     }
 
-    /// Returns an update for the API view (the copy of the state that serves reads) with the task's state and `status`.
+    /// Returns an update for the API view (the copy of the state that serves reads) with the task's
+    /// state and `status`.
     pub(crate) fn to_delta(&self, status: Option<Arc<TaskStatus>>) -> TaskDelta {
         TaskDelta {
             framework: self.framework.clone(),

@@ -66,8 +66,8 @@ fn limits_reservation_labels_by_decoded_size() {
         fixture.cluster.operate(&fixture.agent, labelled("", 20_000)).expect_err("too large");
     assert!(refused.to_string().contains("the role 'web'"), "{refused}");
 
-    // An earlier release accepted reservations with 50,000 labels, so an agent can already be over the size limit.
-    // Operations on such an agent must still succeed.
+    // An earlier release accepted reservations with 50,000 labels, so an agent can already be over
+    // the size limit. Operations on such an agent must still succeed.
     let mut total = crate::tests::cluster::resources("cpus:3.999;mem:1024;disk:1000");
     total.extend(labelled("", 50_000).reserve.expect("set").resources);
     let last = LaunchPosition::default();
@@ -90,7 +90,8 @@ fn reconciles_a_repeated_operation_once() {
     assert_eq!(fixture.reconcile(&[("op", None); 100]).len(), 1);
 }
 
-/// Several limits could refuse these operations, so the test checks which limit the error message names.
+/// Several limits could refuse these operations, so the test checks which limit the error message
+/// names.
 #[test]
 fn limits_memory_of_unacknowledged_operations() {
     let flood = |fixture: &mut Fixture, ids: std::ops::Range<usize>| {
@@ -131,8 +132,8 @@ fn limits_memory_of_unacknowledged_operations() {
         .cluster
         .call(fixture.stream, &fixture.id, call::Type::Teardown, |_| ())
         .expect("removed");
-    // Use the role `batch` for the second principal, because `web` is too close to the per-role size limit for another
-    // reservation of this size.
+    // Use the role `batch` for the second principal, because `web` is too close to the per-role
+    // size limit for another reservation of this size.
     let (principal, roles) = (Some("other".into()), vec!["batch".into()]);
     fixture.stream =
         fixture.cluster.subscribe(v1::FrameworkInfo { principal, roles, ..capable_framework() });
@@ -160,7 +161,8 @@ fn limits_memory_of_pending_operations_per_principal() {
     assert!(refused.message.contains("bytes of"), "{refused}");
     let pending = fixture.take_sent();
 
-    // The framework and the operator both lack a principal, so they share one limit on pending operations.
+    // The framework and the operator both lack a principal, so they share one limit on pending
+    // operations.
     fixture.next_offer();
     fixture.accept(vec![reserve("cpus:1")]);
     assert!(fixture.take_sent().is_empty(), "an operation without an id is refused too");

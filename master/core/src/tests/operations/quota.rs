@@ -20,7 +20,8 @@ fn fixture_with_limit(acls: &str) -> Fixture {
     fixture
 }
 
-/// Guarantees `web_cpus` to the role `web`, and three of the agent's four CPUs to `db`, which has no framework.
+/// Guarantees `web_cpus` to the role `web`, and three of the agent's four CPUs to `db`, which has
+/// no framework.
 fn fixture_with_guarantees(acls: &str, web_cpus: f64) -> Fixture {
     let mut fixture = Fixture::new();
     let quota = |role: &str, value| QuotaConfig {

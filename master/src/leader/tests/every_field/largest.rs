@@ -1,6 +1,8 @@
-//! Tests that the largest calls cannot end the leader, and that every accepted call fits into the log.
+//! Tests that the largest calls cannot end the leader, and that every accepted call fits into the
+//! log.
 //!
-//! The tests search for the limits instead of naming them, so they also notice a limit that is missing or too high.
+//! The tests search for the limits instead of naming them, so they also notice a limit that is
+//! missing or too high.
 
 use mezzo_master_core::{COMMAND_BYTES_MAX, OperatorCommand};
 use mezzo_proto::storage::v1::PutMaintenance;
@@ -23,8 +25,9 @@ struct Case {
 }
 
 impl Case {
-    /// Sends the call to a new leader, and checks that the leader still works. Returns the number of bytes that the
-    /// call added to the log, or `None` if the call added nothing or was partly rejected.
+    /// Sends the call to a new leader, and checks that the leader still works. Returns the number
+    /// of bytes that the call added to the log, or `None` if the call added nothing or was partly
+    /// rejected.
     fn attempt(&self, description: &str, sizes: &Sizes) -> Option<usize> {
         let mut world = World::new();
         for call in &self.setup {
@@ -44,8 +47,9 @@ impl Case {
         (bytes > 0 && !has_failure).then_some(bytes)
     }
 
-    /// Sends the call with each string at its largest accepted size, then with all strings large together, and then
-    /// with each list at its largest accepted length. Returns the most bytes that an accepted call added to the log.
+    /// Sends the call with each string at its largest accepted size, then with all strings large
+    /// together, and then with each list at its largest accepted length. Returns the most bytes
+    /// that an accepted call added to the log.
     fn search_limits(&self) -> usize {
         let mut max_bytes: usize = 0;
         let mut attempt = |description: String, paddings, list| {
@@ -85,9 +89,10 @@ impl Case {
     }
 }
 
-/// Returns the largest size in `low..=high` that the leader accepts, or `low` if it accepts none. `attempt` tries one
-/// size, and returns the number of bytes added to the log if the call was accepted. The result is exact if that number
-/// exceeds half of `COMMAND_BYTES_MAX`. Otherwise the search stops early, and the result may be up to 1/16 too low.
+/// Returns the largest size in `low..=high` that the leader accepts, or `low` if it accepts none.
+/// `attempt` tries one size, and returns the number of bytes added to the log if the call was
+/// accepted. The result is exact if that number exceeds half of `COMMAND_BYTES_MAX`. Otherwise the
+/// search stops early, and the result may be up to 1/16 too low.
 fn largest_accepted(
     mut low: usize,
     mut high: usize,
@@ -183,9 +188,9 @@ fn registration_case(schema: &Schema) -> Case {
     }
 }
 
-/// For each case, searches for the largest call that the master accepts. `expected` lists some of the calls, each with
-/// the minimum number of bytes that it must add to the replicated log. This minimum proves that large calls really
-/// passed validation.
+/// For each case, searches for the largest call that the master accepts. `expected` lists some of
+/// the calls, each with the minimum number of bytes that it must add to the replicated log. This
+/// minimum proves that large calls really passed validation.
 fn check_limits(cases: &[Case], expected: &[(&str, usize)]) {
     let logged_bytes = Vec::from_iter(cases.iter().map(|case| (case.name, case.search_limits())));
     for (call, minimum) in expected {
@@ -231,7 +236,8 @@ mod stress {
 /// a request. Sends the calls in turn, because parallel tests would use too much memory.
 fn check_calls_of_maximum_size(stride: usize) {
     let schema = Schema::new();
-    // Keep the caller's id valid, or the leader would reject a scheduler call without reading its other fields.
+    // Keep the caller's id valid, or the leader would reject a scheduler call without reading its
+    // other fields.
     let caller_id_paths = [".framework_id.value", ".update_framework.framework_info.id.value"];
     let grows = |path: &String| !caller_id_paths.contains(&path.as_str());
     let calls = scheduler_cases(&schema).into_iter().chain(operator_cases(&schema));
@@ -244,9 +250,9 @@ fn check_calls_of_maximum_size(stride: usize) {
     }
 }
 
-/// Tests the leader's own size check before a proposal. The core rejects oversized requests before that check. This
-/// test therefore starts from a registry that already has an oversized record, and sends a small request that rewrites
-/// the record.
+/// Tests the leader's own size check before a proposal. The core rejects oversized requests before
+/// that check. This test therefore starts from a registry that already has an oversized record, and
+/// sends a small request that rewrites the record.
 #[test]
 fn leader_refuses_command_larger_than_log_entry() {
     let id = |hostname: String| v1::MachineId { hostname: Some(hostname), ip: None };

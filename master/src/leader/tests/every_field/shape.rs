@@ -4,11 +4,12 @@ use prost_types::field_descriptor_proto::Label;
 
 use super::*;
 
-/// Minimum number of bytes appended to a padded string. For a string in a list, the padding starts with the index in
-/// that list, so that the list's elements differ.
+/// Minimum number of bytes appended to a padded string. For a string in a list, the padding starts
+/// with the index in that list, so that the list's elements differ.
 pub(super) const PADDING_MIN: usize = 5;
 
-/// A parsed template. It also contains the unset string and bytes fields of the template's messages.
+/// A parsed template. It also contains the unset string and bytes fields of the template's
+/// messages.
 pub(super) struct Shape {
     root: Node,
     /// Paths of the string and bytes fields.
@@ -95,7 +96,8 @@ impl Node {
         self.string.map_or(0, |index| sizes.paddings[index])
     }
 
-    /// Appends the node's value to `out`. `element` is the number of the list element that contains the node.
+    /// Appends the node's value to `out`. `element` is the number of the list element that contains
+    /// the node.
     fn write(&self, sizes: &Sizes, filler: &[u8], element: usize, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.content);
         let padding = self.padding(sizes);
@@ -110,7 +112,8 @@ impl Node {
             };
             for element in elements {
                 encode_key(child.number, WireType::LengthDelimited, out);
-                // Reserve four bytes for the length, so that large values are not copied once per level of nesting.
+                // Reserve four bytes for the length, so that large values are not copied once per
+                // level of nesting.
                 out.extend_from_slice(&[0; 4]);
                 let start = out.len();
                 child.write(sizes, filler, element, out);

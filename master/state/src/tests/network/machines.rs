@@ -82,7 +82,8 @@ impl Task {
 }
 
 impl Machines {
-    /// Keeps only the facts that a new leader has in its registry, and the suspicions that it would soon have again.
+    /// Keeps only the facts that a new leader has in its registry, and the suspicions that it would
+    /// soon have again.
     pub(super) fn forget_reports(&mut self) {
         for agent in self.agents.values_mut() {
             agent.is_connected = false;

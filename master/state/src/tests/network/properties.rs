@@ -1,4 +1,5 @@
-//! Random histories. The incremental changes must add up to the snapshot that a new leader derives from the log.
+//! Random histories. The incremental changes must add up to the snapshot that a new leader derives
+//! from the log.
 
 use proptest::prelude::*;
 

@@ -1,5 +1,5 @@
-//! `one-leader-per-term`: each term has at most one leader. The term is the fencing token on all messages of a master,
-//! and the only protection against two active leaders.
+//! `one-leader-per-term`: each term has at most one leader. The term is the fencing token on all
+//! messages of a master, and the only protection against two active leaders.
 
 use std::collections::BTreeMap;
 

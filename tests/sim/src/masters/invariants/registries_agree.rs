@@ -1,5 +1,5 @@
-//! `registries-agree`: all masters have the same registry at the same index, whether they applied the entries one by
-//! one, recovered from their store, or installed a snapshot.
+//! `registries-agree`: all masters have the same registry at the same index, whether they applied
+//! the entries one by one, recovered from their store, or installed a snapshot.
 
 use std::collections::BTreeMap;
 

@@ -12,7 +12,8 @@ pub(crate) struct ResponsesMatchLog {
     proposed: BTreeMap<u64, Vec<u8>>,
     committed: BTreeSet<Vec<u8>>,
     refused: BTreeSet<Vec<u8>>,
-    /// For each pending read, by request id (token): the index of the last committed entry when the read was requested.
+    /// For each pending read, by request id (token): the index of the last committed entry when the
+    /// read was requested.
     reads: BTreeMap<u64, u64>,
 }
 
@@ -28,8 +29,8 @@ impl ResponsesMatchLog {
         self.reads.insert(token, last_committed);
     }
 
-    /// Records that a member received a committed entry. `token` is the request id if this member proposed the entry.
-    /// `is_new` is true if no member has received the entry before.
+    /// Records that a member received a committed entry. `token` is the request id if this member
+    /// proposed the entry. `is_new` is true if no member has received the entry before.
     ///
     /// # Errors
     /// Fails if the payload was refused, was already committed, or belongs to another proposal.
@@ -59,7 +60,8 @@ impl ResponsesMatchLog {
     /// Fails if the proposal was committed.
     pub(crate) fn record_refusal(&mut self, token: u64) -> Result<(), String> {
         self.reads.remove(&token);
-        // If the token is not that of a proposal, a read or a membership change was refused. Those need no check.
+        // If the token is not that of a proposal, a read or a membership change was refused. Those
+        // need no check.
         let Some(payload) = self.proposed.remove(&token) else { return Ok(()) };
         if self.committed.contains(&payload) {
             return Err(format!("proposal {token} is refused, but was committed"));
@@ -75,8 +77,8 @@ impl ResponsesMatchLog {
     /// - `last` is the index of the last committed entry at or before `index`.
     ///
     /// # Errors
-    /// Fails if `index` is before an entry that was already committed when the read was requested, or if the member has
-    /// not received the entry `last` yet.
+    /// Fails if `index` is before an entry that was already committed when the read was requested,
+    /// or if the member has not received the entry `last` yet.
     pub(crate) fn check_read(
         &mut self,
         token: u64,

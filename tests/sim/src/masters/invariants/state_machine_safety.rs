@@ -1,5 +1,5 @@
-//! `state-machine-safety`: all masters receive the same committed entries at the same indices and in the same order,
-//! despite crashes and power loss.
+//! `state-machine-safety`: all masters receive the same committed entries at the same indices and
+//! in the same order, despite crashes and power loss.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -13,7 +13,8 @@ pub(crate) struct StateMachineSafety {
 impl StateMachineSafety {
     pub(crate) const NAME: &str = "state-machine-safety";
 
-    /// Records that `member` received a committed entry. `previous` is the index of its previous entry.
+    /// Records that `member` received a committed entry. `previous` is the index of its previous
+    /// entry.
     ///
     /// # Errors
     /// Fails if the entry or its position differs from what other members received.
@@ -63,8 +64,8 @@ impl StateMachineSafety {
         self.last_index_up_to(u64::MAX)
     }
 
-    /// Returns the highest index, up to and including `index`, at which any master has received a committed entry.
-    /// Returns 0 if there is no such entry.
+    /// Returns the highest index, up to and including `index`, at which any master has received a
+    /// committed entry. Returns 0 if there is no such entry.
     pub(crate) fn last_index_up_to(&self, index: u64) -> u64 {
         self.entries.range(..=index).next_back().map_or(0, |(index, _)| *index)
     }

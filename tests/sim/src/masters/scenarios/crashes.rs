@@ -1,12 +1,14 @@
-//! Crashes and power loss at every step of two operations that must be atomic: installing a snapshot and changing the
-//! membership.
+//! Crashes and power loss at every step of two operations that must be atomic: installing a
+//! snapshot and changing the membership.
 //!
-//! These tests guard against a pitfall of the `raft` crate, version 0.7. Installing a snapshot changes raft's commit
-//! index, the snapshot metadata, and the first and last index of the log. If a follower dies after it has persisted
-//! only the commit index, it panics at every start ("commit N is out of range"). So `LogStorage::install` stores all
-//! these values, together with the snapshot's data, in one synced write.
+//! These tests guard against a pitfall of the `raft` crate, version 0.7. Installing a snapshot
+//! changes raft's commit index, the snapshot metadata, and the first and last index of the log. If
+//! a follower dies after it has persisted only the commit index, it panics at every start ("commit
+//! N is out of range"). So `LogStorage::install` stores all these values, together with the
+//! snapshot's data, in one synced write.
 //!
-//! Most tests here use real RocksDB. The test for power loss between any two writes uses a simulated disk.
+//! Most tests here use real RocksDB. The test for power loss between any two writes uses a
+//! simulated disk.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,8 +33,8 @@ fn directory(world: &World, id: u64) -> &Path {
     }
 }
 
-/// Copies the store in `directory` as it would be after a crash that loses the last `lost` bytes of its write-ahead
-/// log.
+/// Copies the store in `directory` as it would be after a crash that loses the last `lost` bytes of
+/// its write-ahead log.
 fn disk_after_crash(directory: &Path, lost: u64) -> Disk {
     let copy = TempDir::new_in("/dev/shm")
         .or_else(|_| TempDir::new())
@@ -44,7 +46,8 @@ fn disk_after_crash(directory: &Path, lost: u64) -> Disk {
 /// Copies of all stores at the time of a crash, by member.
 type DisksAtCrash = Rc<RefCell<BTreeMap<u64, Disk>>>;
 
-/// Arranges a crash: the `nth` time that any process reaches the fault point `step`, that process dies.
+/// Arranges a crash: the `nth` time that any process reaches the fault point `step`, that process
+/// dies.
 fn die_at(world: &World, step: &'static str, nth: u32) -> DisksAtCrash {
     let copies_at_crash = DisksAtCrash::default();
     let stores: Vec<(u64, PathBuf)> =
@@ -61,8 +64,8 @@ fn die_at(world: &World, step: &'static str, nth: u32) -> DisksAtCrash {
     copies_at_crash
 }
 
-/// Waits until a member crashes at `step`, a named fault point in the replicated log's code. Then replaces
-/// that member's store with its copy in `copies_at_crash`. Returns the member's id.
+/// Waits until a member crashes at `step`, a named fault point in the replicated log's code. Then
+/// replaces that member's store with its copy in `copies_at_crash`. Returns the member's id.
 fn wait_for_crash(world: &mut World, copies_at_crash: &DisksAtCrash, step: &str) -> u64 {
     let expected = format!("a member crashes at {step}");
     let count = world.members.len();
@@ -77,7 +80,8 @@ fn wait_for_crash(world: &mut World, copies_at_crash: &DisksAtCrash, step: &str)
     dead.id
 }
 
-/// Starts the third member of [`World::with_one_behind`] and waits until it has installed the snapshot.
+/// Starts the third member of [`World::with_one_behind`] and waits until it has installed the
+/// snapshot.
 fn install_snapshot(world: &mut World) {
     world.start(3);
     world.run_until("member 3 installs the snapshot", |world| world.has_caught_up(3));
@@ -112,7 +116,8 @@ fn member_catches_up_after_crash_at_any_snapshot_step() {
     }
 }
 
-/// Starts member 3 on a copy of its store in which the write-ahead log has lost its last `lost` bytes.
+/// Starts member 3 on a copy of its store in which the write-ahead log has lost its last `lost`
+/// bytes.
 fn start_after_loss(world: &mut World, lost: u64) -> Process {
     let disk = disk_after_crash(directory(world, 3), lost);
     let config = world.members[&3].config.clone();
@@ -132,8 +137,8 @@ fn installs_term_and_vote_atomically_with_snapshot() {
         node.drive(emit)
     });
     let (mut old, mut new) = (0, 0);
-    // Truncate the write-ahead log in steps of three bytes. That is enough, because RocksDB recovers a record
-    // completely or not at all.
+    // Truncate the write-ahead log in steps of three bytes. That is enough, because RocksDB
+    // recovers a record completely or not at all.
     for lost in (0..250).step_by(3) {
         let process = start_after_loss(&mut world, lost);
         *(if process.node.status().term == term { &mut new } else { &mut old }) += 1;
@@ -159,8 +164,9 @@ fn power_loss_during_snapshot_install_leaves_old_or_new_state() {
 
 #[test]
 fn member_catches_up_after_power_loss_in_any_snapshot_write() {
-    // Count the power losses that interrupted a disk write (`interrupted`). Also count how often the member restarted
-    // with its state from before the snapshot (`old`), and how often with the snapshot installed (`new`).
+    // Count the power losses that interrupted a disk write (`interrupted`). Also count how often
+    // the member restarted with its state from before the snapshot (`old`), and how often with the
+    // snapshot installed (`new`).
     let (mut interrupted, mut old, mut new) = (0, 0, 0);
     for steps in 0.. {
         let mut kept = 0;

@@ -9,8 +9,9 @@ fn group_of_three(retain_bytes: u64) -> (World, [u64; 3]) {
     (world, [leader, 1 + leader % 3, 1 + (leader + 1) % 3])
 }
 
-/// Cuts the leader off from both followers, and makes the followers act as if they had noticed the broken connection:
-/// `next` campaigns first. Checks that `next` is leader within two raft ticks, long before an election timeout.
+/// Cuts the leader off from both followers, and makes the followers act as if they had noticed the
+/// broken connection: `next` campaigns first. Checks that `next` is leader within two raft ticks,
+/// long before an election timeout.
 fn replace_leader(world: &mut World, [leader, next, third]: [u64; 3]) {
     world.isolate(leader);
     world.forget_leader(next, 1);
@@ -32,7 +33,8 @@ fn disconnected_leader_is_replaced_before_lease_expires() {
 fn leader_stays_when_one_follower_disconnects() {
     let (mut world, [leader, next, _]) = group_of_three(1000);
     let term = world.status(leader).term;
-    // One follower loses its connection to the leader and campaigns. The other follower stays connected.
+    // One follower loses its connection to the leader and campaigns. The other follower stays
+    // connected.
     world.forget_leader(next, 1);
     world.run_ticks(30);
     assert_eq!((world.status(leader).leading, world.leader()), (Some(term), leader));

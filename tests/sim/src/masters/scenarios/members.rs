@@ -18,8 +18,8 @@ fn group_grows_from_one_to_three_and_removes_first_member() {
     }
     let status = world.status(1);
     assert_eq!((status.role, status.voters), (Role::Leader, vec![1, 2, 3]));
-    // A leader refuses to remove itself, so this request has no effect. The removal succeeds below, after member 1 has
-    // handed leadership to member 2.
+    // A leader refuses to remove itself, so this request has no effect. The removal succeeds below,
+    // after member 1 has handed leadership to member 2.
     world.propose_change(1, MembershipChange::Remove(1));
     world.hand_over(1, 2);
     world.settle();
@@ -59,18 +59,19 @@ fn probed_learner_is_promoted_although_the_log_is_idle() {
     assert_eq!(world.status(1).voters, [1, 2]);
 }
 
-/// Returns a group and the id of its leader. The leader's log holds an uncommitted entry that removes the leader itself
-/// from the group. Another master proposed that entry while it was briefly the leader.
+/// Returns a group and the id of its leader. The leader's log holds an uncommitted entry that
+/// removes the leader itself from the group. Another master proposed that entry while it was
+/// briefly the leader.
 fn with_leader_being_removed() -> (World, u64) {
     let mut world = World::scenario(3, 1000, Disks::Healthy);
     let leader = world.leader();
     let (next, third) = (1 + leader % 3, 1 + (leader + 1) % 3);
     world.hand_over(leader, next);
-    // Wait until the former leader has acknowledged the new leader's first entry. Until then, raft sends the former
-    // leader no further entries.
+    // Wait until the former leader has acknowledged the new leader's first entry. Until then, raft
+    // sends the former leader no further entries.
     world.run_ticks(2);
-    // The new leader proposes to remove the former leader. Only the former leader receives that entry, and its response
-    // is lost, so the entry stays uncommitted.
+    // The new leader proposes to remove the former leader. Only the former leader receives that
+    // entry, and its response is lost, so the entry stays uncommitted.
     world.network.cut(&[(next, third), (third, next), (leader, next)]);
     world.propose_change(next, MembershipChange::Remove(leader));
     world.run_for(10 * MS);
@@ -93,16 +94,16 @@ fn removed_member_answers_pending_proposal() {
     let (mut world, leader) = with_leader_being_removed();
     let token = world.write(leader);
     assert!(world.clients.is_waiting(token));
-    // In the log, the entry that removes the leader comes before the client's write. So the removal can commit while
-    // the write is still pending. The removed leader must still answer the client.
+    // In the log, the entry that removes the leader comes before the client's write. So the removal
+    // can commit while the write is still pending. The removed leader must still answer the client.
     wait_for_removal(&mut world, leader);
     world.run_ticks(1);
     assert!(!world.clients.is_waiting(token));
     world.settle();
 }
 
-/// A leader is partitioned and then removed from the group without noticing. It must still answer its pending write.
-/// The simulation found this bug with seed 252802697.
+/// A leader is partitioned and then removed from the group without noticing. It must still answer
+/// its pending write. The simulation found this bug with seed 252802697.
 #[test]
 fn leader_removed_during_partition_answers_pending_proposal() {
     let mut world = World::scenario(3, 1000, Disks::Healthy);
@@ -119,9 +120,10 @@ fn leader_removed_during_partition_answers_pending_proposal() {
     });
     world.run_ticks(2);
     assert!(world.clients.is_waiting(token));
-    // The new leader sends nothing to a master outside its group, and the simulated network has no handshake that
-    // could report the removal. So the former leader never learns of its removal or of the outcome of its write, and
-    // keeps campaigning. `settle` checks that it answers the write anyway.
+    // The new leader sends nothing to a master outside its group, and the simulated network has no
+    // handshake that could report the removal. So the former leader never learns of its removal or
+    // of the outcome of its write, and keeps campaigning. `settle` checks that it answers the write
+    // anyway.
     world.settle();
     assert_eq!(world.status(former).role, Role::Candidate);
 }

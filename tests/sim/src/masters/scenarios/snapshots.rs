@@ -5,7 +5,8 @@ use mezzo_replicated_log::{GroupId, LogError, LogEvent, StateError};
 
 use super::*;
 
-/// Creates the snapshot that member `from` would send to member 3, and passes each chunk to `on_frame`.
+/// Creates the snapshot that member `from` would send to member 3, and passes each chunk to
+/// `on_frame`.
 fn send_snapshot(
     world: &World,
     from: u64,
@@ -22,8 +23,9 @@ fn send_snapshot(
         .expect("the snapshot should be sent");
 }
 
-/// Returns a group whose third member is isolated and lags behind. Also returns a snapshot that this member has fully
-/// received but not yet installed. The snapshot comes from a leader with a higher term than the member has seen.
+/// Returns a group whose third member is isolated and lags behind. Also returns a snapshot that
+/// this member has fully received but not yet installed. The snapshot comes from a leader with a
+/// higher term than the member has seen.
 pub(super) fn with_received_snapshot() -> (World, Spool) {
     let mut world = World::with_one_behind(Disks::Real);
     let former = world.leader();
@@ -63,8 +65,8 @@ fn dropping_hold_aborts_restore_and_keeps_state() {
         });
     assert!(matches!(outcome, Err(LogError::StateHeld)), "{outcome:?}");
     assert_eq!(holds, 1);
-    // The replicated log has stopped without installing the snapshot. After a restart, the member has its old state and
-    // receives the snapshot again.
+    // The replicated log has stopped without installing the snapshot. After a restart, the member
+    // has its old state and receives the snapshot again.
     world.kill(3, false);
     world.start(3);
     assert_eq!((world.process(3).registry(), world.process(3).applied()), (&registry, applied));
@@ -82,8 +84,8 @@ fn refused_snapshot_is_retried_with_backoff() {
     let attempts = trace.lines().filter(|line| line.ends_with("sends a snapshot to member 3"));
     let seconds = |line: &str| line.split_whitespace().next()?.parse::<f64>().ok();
     let attempts = Vec::from_iter(attempts.filter_map(seconds));
-    // The leader must back off between its attempts to send the snapshot, so expect only a few attempts. Without
-    // backoff it could retry with every heartbeat, which is every second tick.
+    // The leader must back off between its attempts to send the snapshot, so expect only a few
+    // attempts. Without backoff it could retry with every heartbeat, which is every second tick.
     assert!((4..10).contains(&attempts.len()), "{attempts:?}");
     let waits = Vec::from_iter(attempts.windows(2).map(|pair| pair[1] - pair[0]));
     assert!(waits.is_sorted() && waits.last() > waits.first(), "{waits:?}");
@@ -110,8 +112,8 @@ fn rejects_snapshot_of_other_group_or_with_missing_frame() {
     let error = begin_error(Some(GroupId([77; 16])), &frames[0]);
     assert!(error.contains("belongs to group"), "{error}");
     assert!(begin_error(None, &frames[1]).contains("header"));
-    // Pass only the first and the last frame of the snapshot. The checksum in the last frame must reveal that the
-    // frames in between are missing.
+    // Pass only the first and the last frame of the snapshot. The checksum in the last frame must
+    // reveal that the frames in between are missing.
     let mut spool = begin(None, &frames[0]).expect("the transfer should begin");
     let last_frame = frames.last().expect("the snapshot should have frames");
     let error =

@@ -23,7 +23,8 @@ impl Claim {
 /// The settings on which the routes of one claim agree.
 #[derive(Default)]
 pub(super) struct Agreement {
-    /// The first app. Only apps of its group may join, so the users of another group cannot receive its requests.
+    /// The first app. Only apps of its group may join, so the users of another group cannot receive
+    /// its requests.
     owner: Option<PathId>,
     /// The role and the name of the secret. TLS selects the certificate before the path is known.
     certificate: Option<(String, String)>,

@@ -2,7 +2,8 @@
 
 use mezzo_apps_model::routing::PortRanges;
 
-/// The reason why a route is refused. The text continues a sentence about the route, and names no other app.
+/// The reason why a route is refused. The text continues a sentence about the route, and names no
+/// other app.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RouteError {
     #[error("is a name or address of the masters; choose another host")]

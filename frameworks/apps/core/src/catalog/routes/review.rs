@@ -18,12 +18,14 @@ pub(crate) struct Verdict<'a> {
     /// The position in `mezzo.routes`; `None` for a route from labels.
     pub index: Option<usize>,
     pub refusal: Option<RouteError>,
-    /// True if the app does not have the host or port yet. An app keeps its claims when the rules change.
+    /// True if the app does not have the host or port yet. An app keeps its claims when the rules
+    /// change.
     is_new: bool,
 }
 
 impl Catalog {
-    /// Checks each route of `apps` against the operator's rules, the unchanged apps and the other routes of `apps`.
+    /// Checks each route of `apps` against the operator's rules, the unchanged apps and the other
+    /// routes of `apps`.
     pub(crate) fn review_routes<'a>(&self, apps: &NewApps<'a>) -> Vec<Verdict<'a>> {
         let mut verdicts = Vec::new();
         for &app in apps.values().flatten() {
@@ -34,7 +36,8 @@ impl Catalog {
                 verdicts.push(Verdict { app, route, index, refusal: None, is_new });
             }
         }
-        // The first route wins a conflict. Labels give way, because they cannot make a definition invalid.
+        // The first route wins a conflict. Labels give way, because they cannot make a definition
+        // invalid.
         verdicts
             .sort_by_key(|verdict| (verdict.index.is_none(), verdict.is_new, verdict.app.version));
         let mut agreements = BTreeMap::new();

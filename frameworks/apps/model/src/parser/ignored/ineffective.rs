@@ -1,4 +1,5 @@
-//! Known settings that have no effect. The defaults that Marathon writes into its responses cause no warning.
+//! Known settings that have no effect. The defaults that Marathon writes into its responses cause
+//! no warning.
 
 use mezzo_types::ContainerRequest;
 use serde::Deserialize;

@@ -1,5 +1,5 @@
-//! The keys that an object of a definition may have. Most come from the serde implementations, so a new field needs no
-//! entry here.
+//! The keys that an object of a definition may have. Most come from the serde implementations, so a
+//! new field needs no entry here.
 
 use std::cell::Cell;
 use std::iter::once;
@@ -13,7 +13,8 @@ use crate::parser::pod_notation::CONSTRAINT_KEYS;
 
 type Keys = &'static [&'static str];
 
-/// Returns the keys of the object to which the keys `path` lead. An empty result allows any key, as in `labels`.
+/// Returns the keys of the object to which the keys `path` lead. An empty result allows any key, as
+/// in `labels`.
 pub(super) fn known_keys(path: &[&str], is_pod: bool) -> Vec<&'static str> {
     [fields::<App>(path), fields::<OldNotation>(path), keys_without_field(path, is_pod)].concat()
 }
@@ -51,7 +52,8 @@ fn fields<T: DeserializeOwned>(path: &[&str]) -> Keys {
     found.get()
 }
 
-/// A deserializer that follows `path`, through options and lists, and records the fields that serde expects there.
+/// A deserializer that follows `path`, through options and lists, and records the fields that serde
+/// expects there.
 #[derive(Clone, Copy)]
 struct Probe<'a> {
     path: &'a [&'a str],
