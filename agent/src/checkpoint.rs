@@ -366,7 +366,8 @@ mod tests {
         let executor = ExecutorRecord { container_id: "c".into(), ..Default::default() };
         let total = mezzo_types::Resources::parse("disk(web):64", "*").unwrap().to_proto();
         let resources = ResourcesRecord { configured: total.clone(), total };
-        let (uuid, other) = (mezzo_types::Uuid16([1; 16]), mezzo_types::Uuid16([2; 16]));
+        let uuid = mezzo_types::Uuid16([1; 16]);
+        let other = mezzo_types::Uuid16([2; 16]);
         {
             let store = CheckpointStore::open(work.path()).unwrap();
             let mut batch = Batch::new();

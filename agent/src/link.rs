@@ -164,7 +164,8 @@ pub(crate) async fn keep_connected(
 ) {
     let mut leader_search = masters.detector.leader_search(PAUSES);
     let mut failure_log = FailureLog::new(masters.redacted());
-    let (port_protector, detector) = (local.clone(), masters.detector.clone());
+    let port_protector = local.clone();
+    let detector = masters.detector.clone();
     tokio::spawn(async move { port_protector.protect_all(&detector).await });
     let mut dialer = Dialer::new(|address| connect(&masters, &local, address));
     for number in 1.. {
@@ -192,7 +193,8 @@ pub(crate) async fn keep_connected(
                 host.send_if_modified(|host| {
                     std::mem::replace(host, address.host().to_owned()) != address.host()
                 });
-                let (term, heartbeats) = (stream.term.clone(), Heartbeats::new());
+                let term = stream.term.clone();
+                let heartbeats = Heartbeats::new();
                 let successor = wait_for_successor(&masters, &local, &address, term, &heartbeats);
                 let new_leader = async {
                     tokio::select! {
@@ -622,8 +624,8 @@ mod tests {
         let unreachable = tokio::net::TcpSocket::new_v4().unwrap();
         unreachable.bind(([127, 0, 0, 1], 0).into()).unwrap();
         let unreachable = unreachable.local_addr().unwrap();
-        let (leaderless_follower, leader) =
-            (serve(Follower(None)).await, serve(DisconnectingMaster).await);
+        let leaderless_follower = serve(Follower(None)).await;
+        let leader = serve(DisconnectingMaster).await;
         let (mut inbox, _link_task) =
             spawn_link(&format!("{unreachable},{leaderless_follower},{leader}"));
         expect_link_up(&mut inbox).await;

@@ -143,7 +143,8 @@ fn read_view(view: &View, readings: &mut Readings) {
     readings.gauge("slave/executors_terminating", executors.terminating as f64);
     for name in &RESOURCES {
         let amount = |quantities: &Quantities| quantities.get(name).to_f64();
-        let (total, used) = (amount(&counts.total), amount(&counts.used));
+        let total = amount(&counts.total);
+        let used = amount(&counts.used);
         readings.gauge(format!("slave/{name}_total"), total);
         readings.gauge(format!("slave/{name}_used"), used);
         let percent = if total > 0.0 { used / total } else { 0.0 };
@@ -216,7 +217,8 @@ mod tests {
     fn provides_metrics_that_mesos_exporters_read() {
         let metrics = Metrics::new();
         metrics.source(|readings| read_statistics(&Statistics::default(), readings));
-        let (errors, fetches) = (Counter::default(), Fetches::default());
+        let errors = Counter::default();
+        let fetches = Fetches::default();
         register_containers(&metrics, errors.clone(), fetches.clone(), || 7);
         errors.inc();
         fetches.succeeded.add(3);

@@ -98,7 +98,8 @@ fn cycles(
     let machine = machine()?;
     fixture.add_agents(agents, |_| machine.clone());
     let mut baseline_allocator = BaselineAllocator::new(agents, frameworks);
-    let (mut times, mut baseline_times) = (Vec::new(), Vec::new());
+    let mut times = Vec::new();
+    let mut baseline_times = Vec::new();
     for _ in 0..sizes.batches {
         baseline_times.push(ms(baseline_allocator.cycle()));
         times.extend(rounds(&mut fixture, 1, None)?);
@@ -343,7 +344,8 @@ fn quotas(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
         let conditions = Conditions::now()?;
         let machine = machine()?;
         let mut times = Vec::new();
-        let (mut offer_count, mut idle) = (0, Duration::ZERO);
+        let mut offer_count = 0;
+        let mut idle = Duration::ZERO;
         for _ in 0..sizes.batches.min(5) {
             let mut fixture = Fixture::new(*roles, |role| format!("role{role}"));
             for role in 0..*roles {

@@ -37,7 +37,8 @@ async fn launch_rate(enforcing: &mut Driver, sizes: &Sizes) -> Result<Measuremen
         Cluster::start(Options { agent_flags: flags.map(str::to_owned).into(), ..options() })?;
     let mut unlimited = Driver::connect(cluster.address()).await?;
     let conditions = Conditions::now()?;
-    let (mut with, mut without) = (Vec::new(), Vec::new());
+    let mut with = Vec::new();
+    let mut without = Vec::new();
     for _ in 0..sizes.batches {
         with.push(batch_rate(enforcing, sizes.batch).await?);
         without.push(batch_rate(&mut unlimited, sizes.batch).await?);
@@ -76,8 +77,9 @@ async fn idle_cpu(driver: &mut Driver, cluster: &Cluster, sizes: &Sizes) -> Resu
     tokio::time::sleep(3 * WATCH_INTERVAL).await;
 
     let agent = cluster.agent_pid().context("the agent is not running")?;
-    let (conditions, begin, before) =
-        (Conditions::now()?, Instant::now(), cpu_seconds(agent, false)?);
+    let conditions = Conditions::now()?;
+    let begin = Instant::now();
+    let before = cpu_seconds(agent, false)?;
     tokio::time::sleep(Duration::from_secs(sizes.seconds.into()).max(WATCH_INTERVAL)).await;
     Ok(Measurement {
         name: "disks/idle-cpu",

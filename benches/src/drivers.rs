@@ -52,7 +52,8 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
         },
     ];
     let conditions = Conditions::now()?;
-    let (mut grpc, mut samples) = (Vec::new(), vec![Vec::new(); contenders.len()]);
+    let mut grpc = Vec::new();
+    let mut samples = vec![Vec::new(); contenders.len()];
     for _ in 0..rounds {
         grpc.push(through_grpc(tasks)?);
         for (contender, seconds) in contenders.iter().zip(&mut samples) {

@@ -43,7 +43,8 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
 fn packets(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let conditions = Conditions::now()?;
     let mut work = WorkloadProcess::start("datagrams", &fixture.task)?;
-    let (mut without_ebpf, mut with_ebpf) = (Vec::new(), Vec::new());
+    let mut without_ebpf = Vec::new();
+    let mut with_ebpf = Vec::new();
     for _ in 0..sizes.batches {
         without_ebpf.push(work.cpu_ns_per_event(EVENTS)?);
         let accounting = open(fixture, false)?;
@@ -79,7 +80,8 @@ fn switches(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
     {
         let conditions = Conditions::now()?;
         let mut work = WorkloadProcess::start("switches", &fixture.task)?;
-        let (mut without_ebpf, mut with_ebpf) = (Vec::new(), Vec::new());
+        let mut without_ebpf = Vec::new();
+        let mut with_ebpf = Vec::new();
         for _ in 0..sizes.batches {
             without_ebpf.push(work.cpu_ns_per_event(EVENTS)?);
             let accounting = open(fixture, delays)?;
@@ -119,7 +121,8 @@ fn requests(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
     let mut work = WorkloadProcess::start("requests", &fixture.task)?;
     // Warm up the caches.
     work.cpu_ns_per_event(REQUESTS)?;
-    let (mut without_ebpf, mut with_ebpf) = (Vec::new(), Vec::new());
+    let mut without_ebpf = Vec::new();
+    let mut with_ebpf = Vec::new();
     for round in 0..sizes.batches * 2 {
         // Alternate which run goes first, with or without eBPF, so that changing machine load
         // affects both alike.
@@ -171,10 +174,12 @@ fn snapshot(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
     for group in &groups {
         accounting.admit(TaskId::of(group)?, &Grant::default())?;
     }
-    let (mut snapshot_cpu_ms, mut baseline_cpu_ms, mut times) =
-        (Vec::new(), Vec::new(), Vec::new());
+    let mut snapshot_cpu_ms = Vec::new();
+    let mut baseline_cpu_ms = Vec::new();
+    let mut times = Vec::new();
     for _ in 0..sizes.batches {
-        let (begin, before) = (Instant::now(), process_cpu_ns()?);
+        let begin = Instant::now();
+        let before = process_cpu_ns()?;
         // Repeat the snapshot and take the average, because one snapshot is too short for the CPU
         // clock's resolution.
         for _ in 0..REPEATS {

@@ -22,7 +22,8 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// # Errors
 /// The registry or the cluster cannot be started, or a task or a container fails.
 pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
-    let (cluster, registry) = (Cluster::start(Options::default())?, Registry::start()?);
+    let cluster = Cluster::start(Options::default())?;
+    let registry = Registry::start()?;
     let image = registry.push_busybox("busybox", "", &[])?;
     report(command(&cluster, &image, sizes.crun)?);
     let runtime = tokio::runtime::Runtime::new().context("cannot start the async runtime")?;
@@ -31,7 +32,8 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
 }
 
 fn command(cluster: &Cluster, image: &str, rounds: usize) -> Result<Measurement> {
-    let (program, podman) = (binary("mezzo")?, Podman::new()?);
+    let program = binary("mezzo")?;
+    let podman = Podman::new()?;
     let mezzo = || {
         let mut command = Command::new(&program);
         command.env("MEZZO_MASTER", cluster.address());
@@ -44,7 +46,8 @@ fn command(cluster: &Cluster, image: &str, rounds: usize) -> Result<Measurement>
     run_command(podman.run_command().args(["--detach", "--name=box", image]).args(SLEEP))?;
 
     let conditions = Conditions::now()?;
-    let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+    let mut ours = Vec::new();
+    let mut theirs = Vec::new();
     for _ in 0..rounds {
         for (mut command, times) in [(mezzo(), &mut ours), (podman.command(), &mut theirs)] {
             let begin = Instant::now();
@@ -59,7 +62,8 @@ fn command(cluster: &Cluster, image: &str, rounds: usize) -> Result<Measurement>
 async fn pod(cluster: &Cluster, image: &str, rounds: usize) -> Result<Measurement> {
     let mut driver = Driver::connect(cluster.address()).await?;
     let conditions = Conditions::now()?;
-    let (mut pods, mut singles) = (Vec::new(), Vec::new());
+    let mut pods = Vec::new();
+    let mut singles = Vec::new();
     for round in 0..rounds {
         for (pod, times) in
             [(Some(Pod::new(format!("pod.{round}"))), &mut pods), (None, &mut singles)]

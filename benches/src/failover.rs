@@ -90,7 +90,8 @@ impl Fixture {
         let addresses = masters.addresses();
         let directory = tempfile::tempdir().context("cannot create a temporary directory")?;
         let mut tenants = Tenants::subscribe(&addresses, size.frameworks).await?;
-        let (agents, tasks) = (size.agents, size.tasks_per_agent);
+        let agents = size.agents;
+        let tasks = size.tasks_per_agent;
         eprintln!("  {agents} agents with {tasks} tasks each");
         // Reserve resources on each agent for the probe, the framework that times its first offer
         // after a failover. The probe launches no tasks, so even a full cluster has something to
@@ -105,7 +106,8 @@ impl Fixture {
         let simulators = Simulators::start(&addresses, &options, directory.path())?;
         tenants.fill(agents as usize, tasks as usize).await?;
         let probe = Probe::subscribe(&addresses).await?;
-        let (_simulators, _tenants) = (simulators, tenants);
+        let _simulators = simulators;
+        let _tenants = tenants;
         let tasks = agents * tasks;
         Ok(Fixture { masters, agents, tasks, _simulators, _tenants, probe, directory, writes: 0 })
     }
@@ -130,11 +132,9 @@ impl Fixture {
         }
         let select_times =
             |select: fn(&RecoveryTimes) -> Duration| Times::from_iter(killed.iter().map(select));
-        let (commit, offer, reregistration) = (
-            select_times(|gap| gap.commit),
-            select_times(|gap| gap.offer),
-            select_times(|gap| gap.reregistration),
-        );
+        let commit = select_times(|gap| gap.commit);
+        let offer = select_times(|gap| gap.offer);
+        let reregistration = select_times(|gap| gap.reregistration);
         let state =
             format!("{} agents and {} tasks", size.agents, size.agents * size.tasks_per_agent);
         let row = |name, value, unit, goal, note: String| Measurement {

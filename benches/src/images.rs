@@ -26,7 +26,8 @@ use crate::result::{Baseline, Goal, Measurement, median};
 pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let resources = "cpus:4000;mem:4000000;disk:4000000".to_owned();
     let cluster = Cluster::start(Options { resources, ..Options::default() })?;
-    let (registry, podman) = (Registry::start()?, Podman::new()?);
+    let registry = Registry::start()?;
+    let podman = Podman::new()?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let result = runtime.context("cannot start the async runtime")?.block_on(async {
         let image = registry.push_busybox("busybox", "", &[])?;
@@ -56,7 +57,8 @@ async fn concurrent_pulls(
         (0..sizes.concurrent_tasks).map(|_| driver.task(&["true"]).image(Image::named(image))),
     );
     let seconds = driver.run_tasks(tasks.into()).await?.as_secs_f64();
-    let (manifests, blobs) = (registry.downloads().0 - manifests, registry.downloads().1 - blobs);
+    let manifests = registry.downloads().0 - manifests;
+    let blobs = registry.downloads().1 - blobs;
     Ok(Measurement {
         name: "images/pulls-of-crowd",
         value: manifests as f64,
@@ -93,18 +95,21 @@ async fn starts(
         tokio::time::sleep(CLEANUP_PAUSE).await;
         anyhow::Ok([started, ended].map(|time| time.as_secs_f64() * 1e3))
     };
-    let (mut without_image, mut in_image) = (Vec::new(), Vec::new());
+    let mut without_image = Vec::new();
+    let mut in_image = Vec::new();
     for _ in 0..sizes.rounds {
         without_image.push(run(None).await?[0]);
         in_image.push(run(Some(image)).await?[0]);
     }
     podman.pull(image)?;
-    let (mut mezzo_ms, mut podman_ms) = (Vec::new(), Vec::new());
+    let mut mezzo_ms = Vec::new();
+    let mut podman_ms = Vec::new();
     for _ in 0..sizes.crun {
         mezzo_ms.push(run(Some(image)).await?[1]);
         podman_ms.push(podman.run(image)?.as_secs_f64() * 1e3);
     }
-    let (without_image, in_image) = (median(&without_image), median(&in_image));
+    let without_image = median(&without_image);
+    let in_image = median(&in_image);
     Ok([
         Measurement {
             name: "images/start-overhead",
@@ -148,7 +153,8 @@ async fn pulls(
     let (megabytes, rounds) = if sizes.quick { (40, 1) } else { (300, 5) };
     let image = layers::push(registry, megabytes, LAYERS)?;
     let conditions = Conditions::now()?;
-    let (mut mezzo_seconds, mut podman_seconds) = (Vec::new(), Vec::new());
+    let mut mezzo_seconds = Vec::new();
+    let mut podman_seconds = Vec::new();
     for _ in 0..rounds {
         agent.remove_unused_images(Vec::new()).await?;
         podman.remove_images()?;

@@ -140,7 +140,8 @@ fn measure_latency(
     let rounds = size.rounds;
     let mut add_measurement = |name, goal, mezzo: &Latencies, baseline: &Latencies, note: &str| {
         let ratio = Baseline::paired(&mezzo.medians_us, &baseline.medians_us).ratio;
-        let (mezzo, baseline) = (mezzo.text(), baseline.text());
+        let mezzo = mezzo.text();
+        let baseline = baseline.text();
         report(Measurement {
             name,
             value: ratio,

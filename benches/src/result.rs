@@ -89,7 +89,9 @@ impl Samples {
         subject: &str,
         reference: &str,
     ) -> Result<Measurement> {
-        let (rounds, with, without) = (self.with.len(), median(&self.with), median(&self.without));
+        let rounds = self.with.len();
+        let with = median(&self.with);
+        let without = median(&self.without);
         Ok(Measurement {
             name,
             value: Baseline::paired(&self.with, &self.without).ratio,

@@ -39,7 +39,8 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
 
 fn start(cluster: &ServiceCluster, rounds: usize, brokers: &str) -> Result<Measurement> {
     let conditions = Conditions::now()?;
-    let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+    let mut ours = Vec::new();
+    let mut theirs = Vec::new();
     for _ in 0..rounds {
         let begin = Instant::now();
         create(cluster, &format!("--set brokers={brokers}"))?;
@@ -63,7 +64,8 @@ fn start(cluster: &ServiceCluster, rounds: usize, brokers: &str) -> Result<Measu
 
 fn throughput(cluster: &ServiceCluster, rounds: usize, records: &str) -> Result<Measurement> {
     let conditions = Conditions::now()?;
-    let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+    let mut ours = Vec::new();
+    let mut theirs = Vec::new();
     for _ in 0..rounds {
         create(cluster, THROUGHPUT_SIZES)?;
         let addresses = cluster.mezzo("service endpoints kafka addresses")?;

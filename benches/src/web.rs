@@ -95,7 +95,9 @@ async fn launches(cluster: &Fixture, load: &mut Load, size: &Size) -> Result<Mea
     // Fill the history of completed tasks, so that the size of the state stays the same.
     run_batch(load, batch).await?;
     let conditions = Conditions::now()?;
-    let (mut with_tabs, mut without_tabs, mut bytes) = (Vec::new(), Vec::new(), 0);
+    let mut with_tabs = Vec::new();
+    let mut without_tabs = Vec::new();
+    let mut bytes = 0;
     for _ in 0..rounds {
         without_tabs.push(run_batch(load, batch).await?.as_secs_f64());
         let tabs = Tabs::open(cluster.address(), TABS)?;
@@ -122,7 +124,8 @@ async fn launches(cluster: &Fixture, load: &mut Load, size: &Size) -> Result<Mea
 
 async fn heap(cluster: &Fixture, load: &mut Load, size: &Size) -> Result<Measurement> {
     let Size { tasks, heap_seconds, .. } = *size;
-    let (conditions, masters) = (Conditions::now()?, [cluster.address()]);
+    let conditions = Conditions::now()?;
+    let masters = [cluster.address()];
     let [bytes, messages] = tokio::select! {
         samples = in_browser("heap", heap_seconds, &masters) => samples?,
         Err(error) = load.request_at_rate(CHANGE_RATE, Duration::MAX) => return Err(error),

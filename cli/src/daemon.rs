@@ -72,11 +72,10 @@ fn end_with_supervisor(command: &Command) -> Result<(), Failure> {
     let Some(supervisor) = supervisor else { return Ok(()) };
     set_pdeathsig(Signal::SIGKILL)
         .map_err(|error| Failure::from_error("could not set the parent-death signal", &error))?;
-    match supervisor == parent_id().to_string() {
-        true => Ok(()),
-        false => {
-            Err(Failure::new("the `mezzo cluster` command that started this daemon has ended"))
-        }
+    if supervisor == parent_id().to_string() {
+        Ok(())
+    } else {
+        Err(Failure::new("the `mezzo cluster` command that started this daemon has ended"))
     }
 }
 

@@ -175,7 +175,8 @@ mod tests {
     fn names_cannot_control_the_terminal() {
         let name = "a\nforged  1\u{1b}]0;title\u{7}\u{9b}2J".to_owned();
         let items = [Item { name: name.clone(), cpus: None }];
-        let (table, json) = (table(&items), json(&items).expect("json"));
+        let table = table(&items);
+        let json = json(&items).expect("json");
         assert_eq!(table.lines().count(), 2, "{table:?}");
         for text in [&table, &json] {
             assert!(!text.contains(|c: char| c.is_control() && c != '\n'), "{text:?}");

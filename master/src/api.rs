@@ -125,10 +125,7 @@ impl Context {
 /// persisted.
 fn may_subscribe(store: &Store, call: &Call) -> Result<(), Shortage> {
     let info = call.subscribe.as_ref().map(|subscribe| &subscribe.framework_info);
-    match info.is_none_or(|info| info.id.is_none()) {
-        true => store.check_disk_space(),
-        false => Ok(()),
-    }
+    if info.is_none_or(|info| info.id.is_none()) { store.check_disk_space() } else { Ok(()) }
 }
 
 /// Parses a gRPC message. Large messages are parsed on blocking threads, a few at a time, like HTTP

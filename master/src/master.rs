@@ -226,11 +226,13 @@ async fn start_and_serve(
 
     let node = NodeIdentity::determine(&flags, &identity, &disk_store, address).await;
     let node = node.map_err(|error| MasterError::Log(error.into()))?;
-    let (sync_timer, fetch_timer) = (Timer::new(), Timer::new());
+    let sync_timer = Timer::new();
+    let fetch_timer = Timer::new();
     let observer = sync_timer.clone();
     disk_store.observe_syncs(move |duration| observer.observe(duration));
     let fetch_timing = fetch_timer.start();
-    let (campaigns, trusts_network) = (flags.election.campaigns(), flags.insecure);
+    let campaigns = flags.election.campaigns();
+    let trusts_network = flags.insecure;
     let (replica, registry) = Replica::start(store, &node, campaigns, &identity, trusts_network)
         .map_err(MasterError::Log)?;
     drop(fetch_timing);
@@ -281,8 +283,9 @@ async fn start_and_serve(
     let router = crate::relay::add_middleware(router, role.subscribe(), Follower::new(&identity));
     let router =
         api::v0::add_middleware(router, role.subscribe(), flags.access.serves_v0(&flags.identity));
-    let (port_limiter, memory_budget, page_rules) =
-        (limiter.clone(), budget.clone(), flags.page_rules());
+    let port_limiter = limiter.clone();
+    let memory_budget = budget.clone();
+    let page_rules = flags.page_rules();
     let serving = mezzo_http_server::serve(
         listener,
         router,
@@ -456,7 +459,9 @@ async fn run_terms(
 /// master has lost the leadership. While the master led, it had no standby and applied committed
 /// entries only to the store.
 async fn reload_standby(shared: &SharedState, replica: &Replica) -> Result<Standby, MasterError> {
-    let (store, flags, clock) = (replica.store().clone(), shared.flags.clone(), shared.clock);
+    let store = replica.store().clone();
+    let flags = shared.flags.clone();
+    let clock = shared.clock;
     let load_standby = move || {
         let (registry, _) = store.load()?;
         Ok(Standby::new(&flags, clock, &registry))

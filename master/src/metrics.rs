@@ -60,7 +60,8 @@ const COUNTER_STATES: [(TaskState, &str); 8] = [
 /// Registers the core's statistics, which are read at each scrape.
 pub(crate) fn register(metrics: &Metrics, statistics: watch::Receiver<Statistics>, clock: Clock) {
     metrics.register_system();
-    let (for_families, for_snapshot) = (statistics.clone(), statistics.clone());
+    let for_families = statistics.clone();
+    let for_snapshot = statistics.clone();
     metrics.family_source(move |families| read_message_families(&for_families.borrow(), families));
     metrics.source(move |readings| {
         let statistics = statistics.borrow();

@@ -91,9 +91,10 @@ impl Schema {
     /// Marks the field at `path` as boxed. The path is `Message.field` or `Message.oneof.field`.
     fn put_in_box(&mut self, path: &str) {
         let (scope, name) = path.rsplit_once('.').unwrap_or_default();
-        let message = match self.messages.contains_key(scope) {
-            true => scope,
-            false => scope.rsplit_once('.').unwrap_or_default().0,
+        let message = if self.messages.contains_key(scope) {
+            scope
+        } else {
+            scope.rsplit_once('.').unwrap_or_default().0
         };
         let fields = self.messages.get_mut(message).map(|message| &mut message.fields);
         let field = fields.and_then(|fields| fields.iter_mut().find(|field| field.name == name));

@@ -179,7 +179,8 @@ impl Traversal {
         if depth == MAX_DEPTH {
             return Err(DecodeError::TooDeep { limit: MAX_DEPTH });
         }
-        let (mut on_stack, mut on_heap) = ([0usize; STACK_FIELDS_MAX], Vec::new());
+        let mut on_stack = [0usize; STACK_FIELDS_MAX];
+        let mut on_heap = Vec::new();
         let counts = match on_stack.get_mut(..shape.fields.len()) {
             Some(on_stack) => on_stack,
             None => {

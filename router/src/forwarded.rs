@@ -76,9 +76,10 @@ pub(crate) fn remove_forged(headers: &mut HeaderMap, is_trusted: bool) {
 fn is_forged(name: &str, is_trusted: bool) -> bool {
     // CGI and WSGI do not distinguish `_` from `-`, and a trusted proxy passes such a name on
     // unchecked.
-    match name.contains('_') {
-        true => describes_client(&name.replace('_', "-")),
-        false => describes_client(name) && !is_trusted,
+    if name.contains('_') {
+        describes_client(&name.replace('_', "-"))
+    } else {
+        describes_client(name) && !is_trusted
     }
 }
 

@@ -180,9 +180,10 @@ impl Table {
             backend.update(|health| health.set_stale(is_stale));
         }
         drop(changes);
-        match is_stale {
-            true => tracing::warn!("the routes may be out of date; probing all backends"),
-            false => tracing::info!("the routes are up to date again"),
+        if is_stale {
+            tracing::warn!("the routes may be out of date; probing all backends")
+        } else {
+            tracing::info!("the routes are up to date again")
         }
     }
 }

@@ -41,9 +41,10 @@ impl Upload {
             && headers
                 .get(EXPECT)
                 .is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"100-continue"));
-        transfer.upload.set(match expects_continue {
-            true => UploadState::Withheld,
-            false => UploadState::WaitingForBackend,
+        transfer.upload.set(if expects_continue {
+            UploadState::Withheld
+        } else {
+            UploadState::WaitingForBackend
         });
         Upload(Some(Box::new(Remainder { body, transfer: Rc::clone(transfer), permission: None })))
     }

@@ -114,7 +114,8 @@ async fn schedule(master: &str, durations: &[String], transport: Transport) -> R
                 println!("{} says: {}", executor_id.value, String::from_utf8_lossy(&data));
             }
             Event::Update(status) => {
-                let (id, state) = (&status.task_id.value, state_name(status.state));
+                let id = &status.task_id.value;
+                let state = state_name(status.state);
                 println!("{id}: {state} {}", status.message());
                 if is_terminal(status.state()) {
                     unfinished -= 1;

@@ -64,10 +64,12 @@ impl Target {
         &self,
         source: Box<dyn std::error::Error + Send + Sync>,
     ) -> ConnectError {
-        let (server, address) = (self.server, self.address.clone());
-        match is_untrusted_peer(&*source) {
-            true => ConnectError::Untrusted { server, address, source },
-            false => ConnectError::Unreachable { server, address, source },
+        let server = self.server;
+        let address = self.address.clone();
+        if is_untrusted_peer(&*source) {
+            ConnectError::Untrusted { server, address, source }
+        } else {
+            ConnectError::Unreachable { server, address, source }
         }
     }
 }

@@ -467,7 +467,8 @@ mod tests {
     fn advises_mezzo_dev_only_for_default_address() {
         let mut unreachable = UnreachableAddresses::default();
         let mut message = |address: &str| {
-            let (server, address) = (ServerKind::Master, address.to_owned());
+            let server = ServerKind::Master;
+            let address = address.to_owned();
             let error = ConnectError::Unreachable { server, address, source: "refused".into() };
             unreachable.merge(error).to_string()
         };

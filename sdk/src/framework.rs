@@ -99,7 +99,8 @@ impl Framework {
 
     /// Adds a label, replacing any label with the same key.
     pub fn label(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
-        let (key, value) = (key.into(), Some(value.into()));
+        let key = key.into();
+        let value = Some(value.into());
         let labels = &mut self.info.labels.get_or_insert_default().labels;
         labels.retain(|label| label.key != key);
         labels.push(v1::Label { key, value });

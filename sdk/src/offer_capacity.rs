@@ -44,7 +44,8 @@ impl OfferCapacity {
             return None;
         }
         let demand = task.demand();
-        let (mut remaining, mut special) = (self.remaining.clone(), self.special.clone());
+        let mut remaining = self.remaining.clone();
+        let mut special = self.special.clone();
         let mut taken = Vec::new();
         for wanted in task.specific_resources() {
             taken.push(take_matching(
@@ -204,7 +205,8 @@ fn take_ports(
         rest.retain(|range| range.begin <= range.end);
         for &(lowest, highest) in bounds {
             for range in std::mem::take(&mut rest) {
-                let (begin, end) = (range.begin.max(lowest), range.end.min(highest));
+                let begin = range.begin.max(lowest);
+                let end = range.end.min(highest);
                 if wanted == 0 || begin > end {
                     rest.push(range);
                     continue;

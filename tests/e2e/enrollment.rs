@@ -47,7 +47,8 @@ impl<'a> Curl<'a> {
 
     fn with_key_in(machine: &'a Machine, holder: Holder, directory: &Directory) -> Result<Self> {
         let path = directory.path().display();
-        let (certificate, key) = (format!("{path}/cert.pem"), format!("{path}/key.pem"));
+        let certificate = format!("{path}/cert.pem");
+        let key = format!("{path}/key.pem");
         Self::new(machine, holder, &["--cert", &certificate, "--key", &key])
     }
 

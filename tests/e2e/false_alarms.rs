@@ -44,7 +44,8 @@ fn paused_agent_and_paused_leader_start_no_spare() -> Result<()> {
 #[test]
 fn agent_upgrade_starts_no_spare_even_with_blocked_port() -> Result<()> {
     Site::with(SiteOptions::default(), |site| {
-        let (open, blocked) = (site.agents[0], site.agents[1]);
+        let open = site.agents[0];
+        let blocked = site.agents[1];
         // The master learns of a firewall when the agent registers.
         site.machine(blocked).drop_incoming(&["tcp dport 5051"])?;
         restart(site, blocked, Duration::ZERO)?;

@@ -134,7 +134,8 @@ impl Probe {
             }
         };
         let result = tokio::time::timeout(scaled_timeout(TIMEOUT_S), run).await;
-        let (waited, updates) = (scaled_timeout(TIMEOUT_S).as_secs(), &self.updates);
+        let waited = scaled_timeout(TIMEOUT_S).as_secs();
+        let updates = &self.updates;
         assert!(result.is_ok(), "waited {waited} s for {description}; updates: {updates:#?}");
     }
 
@@ -284,7 +285,8 @@ pub(crate) async fn until_both_run(first: (&mut Probe, &str), second: (&mut Prob
         };
         probe.until("both tasks to run", both_running).await;
     }
-    let (first_runs, second_runs) = (Cell::new(false), Cell::new(false));
+    let first_runs = Cell::new(false);
+    let second_runs = Cell::new(false);
     tokio::select! {
         () = until(first.0, first.1, &first_runs, &second_runs) => {}
         () = until(second.0, second.1, &second_runs, &first_runs) => {}

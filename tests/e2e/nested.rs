@@ -57,7 +57,8 @@ impl Fixture {
     #[track_caller]
     fn expect(&self, kind: &str, id: &str, fields: Value, code: u16, fragment: &str) {
         let response = self.call(kind, id, fields);
-        let (found, text) = (response.code, response.body());
+        let found = response.code;
+        let text = response.body();
         assert!(found == code && text.contains(fragment), "{kind} {id}: {found}: {text}");
     }
 

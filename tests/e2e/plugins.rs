@@ -36,7 +36,8 @@ impl Plugin {
     fn new(cluster: &Cluster, name: &'static str, program: &Path) -> Self {
         let directory = cluster.directory().join("sockets");
         fs::create_dir_all(&directory).unwrap();
-        let (socket, mut command) = (directory.join(name), Command::new(&*PYTHON));
+        let socket = directory.join(name);
+        let mut command = Command::new(&*PYTHON);
         command.arg(program).arg(&socket);
         Plugin { name, socket, command, process: None }
     }

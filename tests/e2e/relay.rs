@@ -33,12 +33,13 @@ struct Secured {
 
 impl Secured {
     fn start(count: usize, flags: &[&str]) -> Secured {
-        let (keys, certificates) = (Keys::new(), Certificates::new());
+        let keys = Keys::new();
+        let certificates = Certificates::new();
         // The key is `secret`.
         keys.write("issuers", r#"{"keys":[{"kty":"oct","k":"c2VjcmV0"}]}"#);
         let [ca, certificate, key] = certificates.flags_for("master");
-        let (known, issuers) =
-            (keys.flag("credentials", "known"), keys.flag("jwt-keys", "issuers"));
+        let known = keys.flag("credentials", "known");
+        let issuers = keys.flag("jwt-keys", "issuers");
         let mut masters = Masters::prepare(count).expect("the masters should be set up");
         masters.set_flags(
             &[&[&*ca, &certificate, &key, &known, &issuers, ACLS, "--root-submissions"], flags]

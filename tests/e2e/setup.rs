@@ -174,8 +174,8 @@ fn single_machine_serves_tasks_services_and_the_web_interface() -> Result<()> {
 #[test]
 fn repeated_init_keeps_the_cluster_and_refuses_conflicts() -> Result<()> {
     let mut cluster = JoinedCluster::init(&[])?;
-    let (own, foreign) =
-        (cluster.token(&["agent"])?, JoinedCluster::init(&[])?.token(&["master"])?);
+    let own = cluster.token(&["agent"])?;
+    let foreign = JoinedCluster::init(&[])?.token(&["master"])?;
     let first = &mut cluster.first;
     let tokens = first.rows(&words("cluster token ls"))?;
     assert_refused(first, "cluster init --foreground", "stop that command first");

@@ -108,7 +108,8 @@ fn generate(
     listed: &[&Path],
     runs_samples: bool,
 ) -> Result<BTreeMap<PathBuf, String>> {
-    let (master, agent) = (Catalog::read(MASTER)?, Catalog::read(AGENT)?);
+    let master = Catalog::read(MASTER)?;
+    let agent = Catalog::read(AGENT)?;
     let scheduler = Catalog::parse(&read_source(MARATHON)?)?.table();
     let services = Catalog::parse(&read_source(SERVICES)?)?.table();
     let router = Catalog::parse(&read_source(ROUTER)?)?.table();

@@ -225,7 +225,8 @@ fn install_rocksdb(manager: &str, version: &str, directory: &Path) -> Result<()>
     // `LD_LIBRARY_PATH`. The linker copies the soname into programs, and the loader treats a name
     // that contains a slash as a path.
     let name = format!("lib/librocksdb.so.{version}");
-    let (library, renamed) = (staged.join(&name), staged.join("lib/renamed"));
+    let library = staged.join(&name);
+    let renamed = staged.join("lib/renamed");
     let mut patch = Command::new(staged.join("bin/patchelf"));
     patch.arg("--set-soname").arg(directory.join(&name));
     // Write a new file instead of patching in place: the library may be a hard link into the

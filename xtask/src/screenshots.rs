@@ -62,7 +62,8 @@ fn start(cluster: &mut Cluster) -> Result<()> {
     cluster.start_master(&["--cluster", "production", "--domain", "eu-west/eu-west-a"])?;
     // The agents share this machine, so each agent gets its own range of ports.
     for ((hostname, zone, cpus), port) in AGENTS.into_iter().zip((31_000..).step_by(100)) {
-        let (mem, last_port) = (cpus * 4096, port + 99);
+        let mem = cpus * 4096;
+        let last_port = port + 99;
         let flags = [
             format!("--domain=eu-west/eu-west-{zone}"),
             format!("--attributes=type:m{cpus};disk:ssd"),

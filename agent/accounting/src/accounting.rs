@@ -122,7 +122,8 @@ impl Accounting {
         }
         pins.inherit_maps(&stable_addresses::MAPS)?;
         let load = || {
-            let (types, capacity) = (&options.kernel_types, options.capacity);
+            let types = &options.kernel_types;
+            let capacity = options.capacity;
             LoadedObject::load(&options.object, &root, &pins, types, capacity)
         };
         let mut loaded = load()?;
@@ -167,7 +168,8 @@ impl Accounting {
             path: pins.map("DEVICES"),
             source,
         })?;
-        let (devices, daemon_ports) = (Mutex::new(devices), Mutex::default());
+        let devices = Mutex::new(devices);
+        let daemon_ports = Mutex::default();
         let accounting = Accounting { pins, maps, state, devices, daemon_ports };
         if running.is_empty() {
             // No task is running, so reset the set of denied daemon ports; it may contain ports
@@ -296,7 +298,8 @@ impl Accounting {
     /// # Errors
     /// Fails if a map cannot be read.
     pub fn usage(&self, task: TaskId) -> Result<Option<Usage>, ReadError> {
-        let (counters, delays) = (&self.maps.counters, &self.maps.delays);
+        let counters = &self.maps.counters;
+        let delays = &self.maps.delays;
         let lookup = counters.map.get(task.0.as_bytes());
         let Some(bytes) = lookup.map_err(|source| counters.read_error(source))? else {
             return Ok(None);

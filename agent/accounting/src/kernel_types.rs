@@ -65,7 +65,8 @@ impl KernelTypes {
             offset = offset
                 .checked_add(12 + trailing_size(info >> 24 & 0x1f, (info & 0xffff) as usize)?)?;
         }
-        let (structs, tracepoints) = (HashMap::new(), HashMap::new());
+        let structs = HashMap::new();
+        let tracepoints = HashMap::new();
         let mut parsed = KernelTypes { data, strings_offset, types, structs, tracepoints };
         for type_id in 1..parsed.types.len() as u32 {
             let Some(btf_type) = parsed.get(type_id) else { continue };
@@ -154,10 +155,8 @@ impl KernelTypes {
         }
         for index in 0..parent.count {
             let member_offset = parent.offset + 12 + index * 12;
-            let (field_type, bits) = (
-                read_u32(&self.data, member_offset + 4)?,
-                read_u32(&self.data, member_offset + 8)?,
-            );
+            let field_type = read_u32(&self.data, member_offset + 4)?;
+            let bits = read_u32(&self.data, member_offset + 8)?;
             let bits = if parent.bit_fields { bits & 0xff_ffff } else { bits };
             match self.name(member_offset)? {
                 found if found == name => return (bits % 8 == 0).then_some((bits / 8, field_type)),

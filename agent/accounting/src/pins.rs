@@ -89,7 +89,8 @@ impl Pins {
     pub fn inherit_maps(&self, names: &[&str]) -> Result<(), OpenError> {
         for layout in list(&self.parent)? {
             for name in names {
-                let (old, new) = (layout.join(name), self.map(name));
+                let old = layout.join(name);
+                let new = self.map(name);
                 if old.exists() && !new.exists() {
                     fs::hard_link(&old, new).map_err(pin_error("link", &old))?;
                 }

@@ -169,7 +169,8 @@ impl Probe {
             Type::Command => Some(Probe::Command(check.command.as_ref()?.command.clone())),
             Type::Http => {
                 let http = check.http.as_ref()?;
-                let (port, path) = (port(http.port)?, path(http.path()));
+                let port = port(http.port)?;
+                let path = path(http.path());
                 Some(Probe::Http { https: false, ipv6: false, port, path, follows_redirects: true })
             }
             Type::Tcp => Some(Probe::Tcp { ipv6: false, port: port(check.tcp.as_ref()?.port)? }),

@@ -135,7 +135,8 @@ fn source_of(shared: &Shared, id: &ContainerId, target: &Path) -> Option<PathBuf
 /// never pile up, and a task cannot direct the mount to another file.
 fn cover(process: &PidFd, source: &Path, target: &Path) -> io::Result<()> {
     let mount_point = in_mount_namespace(process.as_fd(), || Ok(open_path(target)?))?;
-    let (seen, host_file) = (fstat(&mount_point)?, lstat(target)?);
+    let seen = fstat(&mount_point)?;
+    let host_file = lstat(target)?;
     if (seen.st_dev, seen.st_ino) != (host_file.st_dev, host_file.st_ino) {
         return Ok(());
     }

@@ -274,7 +274,8 @@ impl Containerizer {
     pub fn forget(&self, container: &ContainerId) {
         self.shared.gpus().release(container);
         self.shared.events.unsubscribe(container);
-        let (shared, id) = (Arc::clone(&self.shared), container.clone());
+        let shared = Arc::clone(&self.shared);
+        let id = container.clone();
         // The cleanup is not awaited: nothing depends on it, and the next start of the agent would
         // clean up too.
         task::spawn_blocking(move || {

@@ -122,7 +122,8 @@ pub(crate) async fn launch(
     // Wait for the container's GPUs, which a container that is being destroyed may still hold.
     unless_cancelled(&cancellation, shared.gpus().wait_until_ready(&spec.container_id)).await?;
 
-    let (limits, tenant) = (&shared.launch_limits, spec.tenant());
+    let limits = &shared.launch_limits;
+    let tenant = spec.tenant();
     let context =
         || (Arc::clone(&shared), Arc::clone(&spec), Arc::clone(&launch), cancellation.clone());
     // Downloads and secret resolvers have their own limit, so that slow servers delay only the
@@ -144,7 +145,8 @@ pub(crate) async fn launch(
     let (shared, spec, launch, cancellation) = context();
     let start = async move {
         let Shared { cgroups, provisioner, user_namespaces, device_access, .. } = &*shared;
-        let (id, services) = (&spec.container_id, starting(&shared, &spec));
+        let id = &spec.container_id;
+        let services = starting(&shared, &spec);
         // Create the cgroup in the background only if the agent has already chosen between eBPF and
         // cgroup v1 for device access control. That choice decides whether the container needs a
         // cgroup in the v1 devices hierarchy.
@@ -162,7 +164,8 @@ pub(crate) async fn launch(
             unless_cancelled(&cancellation, start::isolate(&services, &spec, prepared, cgroup))
                 .await?
         };
-        let (isolated, user_namespace) = (isolated.await, provisioning.finish().await);
+        let isolated = isolated.await;
+        let user_namespace = provisioning.finish().await;
         if spec.is_pod() {
             return start::open_pod(&shared.pods, isolated?);
         }
@@ -186,7 +189,8 @@ async fn admit_to_disks(
     if launch.images.is_empty() || !shared.disks.has_layer_quotas() {
         return Ok(());
     }
-    let (shared, id) = (Arc::clone(shared), spec.container_id.clone());
+    let shared = Arc::clone(shared);
+    let id = spec.container_id.clone();
     let create = move || {
         shared
             .provisioner

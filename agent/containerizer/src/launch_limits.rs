@@ -61,7 +61,8 @@ mod tests {
     #[test]
     fn launches_with_volumes_delay_only_their_framework() {
         let limits = LaunchLimits::default();
-        let (blocked, other) = (FrameworkId::from("blocked"), FrameworkId::from("other"));
+        let blocked = FrameworkId::from("blocked");
+        let other = FrameworkId::from("other");
         let tenant = Tenant::default();
         let acquire = || limits.acquire(&blocked, &tenant, true).now_or_never();
         let held = Vec::from_iter((0..=LAUNCHES_AT_ONCE).map_while(|_| acquire()));

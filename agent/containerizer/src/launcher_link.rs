@@ -122,7 +122,8 @@ impl LauncherLink {
     fn connect_once(&self) -> Result<Connection, SpawnError> {
         let alive = Arc::new(AtomicBool::new(true));
         let on_event = {
-            let (alive, mailboxes) = (Arc::clone(&alive), self.mailboxes.clone());
+            let alive = Arc::clone(&alive);
+            let mailboxes = self.mailboxes.clone();
             move |event| {
                 // Mark the connection as dead before notifying containers, so that they do not
                 // reuse it.

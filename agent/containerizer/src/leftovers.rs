@@ -93,7 +93,8 @@ mod tests {
         let resources = Resources::parse(disk, "*").unwrap();
         let all = ["disk/volumes/roles/r/a", "volumes/named/r/b", "volumes/roles/r/c"]
             .map(|path| work.join(path));
-        let (sandbox, foreign) = (work.join("slaves/s"), work.join("disk/volumes/foreign"));
+        let sandbox = work.join("slaves/s");
+        let foreign = work.join("disk/volumes/foreign");
         assert_eq!(missing_disks(work, &resources), [work.join("disk")].into());
         for path in all.iter().chain([&sandbox, &foreign]) {
             fs::create_dir_all(path.join("data")).unwrap();

@@ -216,7 +216,8 @@ impl ContainerTask {
         while self.checks.try_join_next().is_some() {}
         let Check { framework, kind, probe, timeout } = check;
         let target = Target::new(&self.shared, &self.id, framework, process, self.sandbox.clone());
-        let (shared, container) = (Arc::clone(&self.shared), self.id.clone());
+        let shared = Arc::clone(&self.shared);
+        let container = self.id.clone();
         let refused_forks = Arc::clone(&self.refused_forks);
         let needs_baseline = kind.is_health() && !self.has_probed_health;
         self.has_probed_health |= needs_baseline;
@@ -260,7 +261,8 @@ impl ContainerTask {
 
     async fn update(&mut self, update: Update) {
         let resize_seq = update.resize_seq;
-        let (framework, has_volumes) = (update.framework.clone(), update.has_volumes());
+        let framework = update.framework.clone();
+        let has_volumes = update.has_volumes();
         let tenant = self.container().map(|container| container.tenant.clone()).unwrap_or_default();
         let limits = &self.shared.launch_limits;
         // Linking volumes blocks a thread for as long as the executor keeps its sandbox locked. An
@@ -272,7 +274,9 @@ impl ContainerTask {
         let applying = blocking::run_limited(apply, permits);
         // The container's own processes may hold the lock that the update waits for. The kill must
         // therefore not wait for the update.
-        let (destroy_requested, id, shared) = (&self.destroy_requested, &self.id, &self.shared);
+        let destroy_requested = &self.destroy_requested;
+        let id = &self.id;
+        let shared = &self.shared;
         let kill_on_request = async {
             destroy_requested.cancelled().await;
             tokio::time::sleep(UPDATE_GRACE_PERIOD).await;

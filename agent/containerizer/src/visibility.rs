@@ -128,7 +128,8 @@ mod tests {
         };
         let before = hide();
         mount_bpffs(directory.path()).expect("a bpffs");
-        let (once, twice) = (hide(), hide());
+        let once = hide();
+        let twice = hide();
         umount(directory.path()).expect("unmounts");
         assert!(before.is_empty(), "{before:?}");
         assert_eq!(once, [path_bytes(directory.path())]);

@@ -224,8 +224,8 @@ impl Volumes {
     /// Removes the named volume at `path`, and schedules the deletion of its data. A task can make
     /// this call block for hours.
     pub(crate) fn remove_named(&self, path: &Path) -> Result<(), VolumeError> {
-        let (mut removals, removed_dir) =
-            (Removals::default(), self.work_dir.join("volumes").join(REMOVED));
+        let mut removals = Removals::default();
+        let removed_dir = self.work_dir.join("volumes").join(REMOVED);
         for path in [named::staging_path(path), path.to_owned()] {
             removals.add(VolumeLocation { path, removed_dir: removed_dir.clone() })?;
         }
@@ -498,8 +498,8 @@ mod tests {
             disk.path().display()
         );
         let resource = volume("web", "v", &source);
-        let (path, mount_volume) =
-            (locate(work.path(), &resource).unwrap().path, Resources::from(resource));
+        let path = locate(work.path(), &resource).unwrap().path;
+        let mount_volume = Resources::from(resource);
         volumes.create(&mount_volume).unwrap();
         let old_directory = File::open(&path).unwrap();
         std::os::unix::fs::symlink(victim.path(), path.join(REMOVED)).unwrap();
@@ -527,7 +527,8 @@ mod tests {
 
         fn new() -> SmallDisk {
             let root = tempfile::tempdir().unwrap();
-            let (kind, options) = (Some("tmpfs"), format!("mode=755,nr_inodes={}", Self::INODES));
+            let kind = Some("tmpfs");
+            let options = format!("mode=755,nr_inodes={}", Self::INODES);
             nix::mount::mount(kind, root.path(), kind, MsFlags::empty(), Some(options.as_str()))
                 .unwrap();
             SmallDisk(root)
@@ -560,7 +561,8 @@ mod tests {
 
     #[test]
     fn frees_disk_without_free_inodes_for_the_next_role() {
-        let (work, disk) = (tempfile::tempdir().unwrap(), SmallDisk::new());
+        let work = tempfile::tempdir().unwrap();
+        let disk = SmallDisk::new();
         let volumes = Volumes::start(work.path(), &Resources::new());
         volumes.create(&disk.volume("a")).unwrap();
         disk.use_up_inodes("roles/a/v");
@@ -575,7 +577,8 @@ mod tests {
     /// DESTROY.
     #[test]
     fn deletes_volume_in_place_if_it_cannot_be_moved() {
-        let (work, disk) = (tempfile::tempdir().unwrap(), SmallDisk::new());
+        let work = tempfile::tempdir().unwrap();
+        let disk = SmallDisk::new();
         fs::create_dir_all(disk.path("roles/a/v")).unwrap();
         disk.use_up_inodes("roles/a/v");
         let volumes = Volumes::start(work.path(), &disk.volume("a"));

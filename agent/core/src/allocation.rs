@@ -35,7 +35,8 @@ pub(crate) fn with_framework(info: &v1::TaskInfo, raw: Bytes, framework: &Framew
     if info.executor.as_ref().is_none_or(|executor| executor.framework_id.is_some()) {
         return raw;
     }
-    let (mut executor, mut encoded) = (Vec::new(), raw.to_vec());
+    let mut executor = Vec::new();
+    let mut encoded = raw.to_vec();
     encoding::message::encode(FRAMEWORK_ID, &v1::FrameworkId::from(framework), &mut executor);
     encoding::bytes::encode(EXECUTOR, &executor, &mut encoded);
     merge_duplicate_fields::<v1::TaskInfo>(&encoded).into()

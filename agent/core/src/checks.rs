@@ -89,7 +89,8 @@ impl Checks {
             .and_then(|latest| latest.check_status)
             .or_else(|| info.check.as_ref().and_then(empty_status));
         let ready = latest.and_then(|latest| latest.ready);
-        let (mut schedules, mut health) = (Vec::new(), Vec::new());
+        let mut schedules = Vec::new();
+        let mut health = Vec::new();
         for kind in CheckKind::PERIODIC.into_iter().filter(|kind| kind.probe(info).is_some()) {
             let definition = kind.definition(info);
             let (delay, interval, timeout) = match (definition, &info.check) {
@@ -246,9 +247,10 @@ impl Checks {
         if self.postponed.is_some() || latest.state() != TaskState::TaskRunning {
             return None;
         }
-        let reason = match kind.is_health() {
-            true => Reason::TaskHealthCheckStatusUpdated,
-            false => Reason::TaskCheckStatusUpdated,
+        let reason = if kind.is_health() {
+            Reason::TaskHealthCheckStatusUpdated
+        } else {
+            Reason::TaskCheckStatusUpdated
         };
         Some(v1::TaskStatus {
             reason: Some(reason as i32),

@@ -45,7 +45,8 @@ impl History {
         startup: Startup,
         output: &mut Output,
     ) -> Self {
-        let (mut history, mut deletions) = (History::default(), Vec::new());
+        let mut history = History::default();
+        let mut deletions = Vec::new();
         for record in records {
             if startup == Startup::NewAgent {
                 deletions.push(Change::DeleteCompletedTask(record.number));

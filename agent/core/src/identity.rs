@@ -109,7 +109,8 @@ impl IdentityState {
 
     /// Checks that the master's `Registered` message has a current term and names this agent's id.
     pub(crate) fn verify(&self, message: &Registered) -> Result<(), RegisteredError> {
-        let (term, highest) = (message.term, self.highest_term);
+        let term = message.term;
+        let highest = self.highest_term;
         if term < highest {
             return Err(RegisteredError::StaleTerm { term, highest });
         }

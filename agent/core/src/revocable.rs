@@ -174,7 +174,8 @@ impl Lending {
     /// Returns the borrowers that must end now, newest first.
     fn choose_victims(&mut self, now: Now) -> Vec<(ContainerId, Cause)> {
         let needs_room = std::mem::take(&mut self.needs_room);
-        let (pool, borrowed) = (self.ledger.pool(), self.ledger.staying());
+        let pool = self.ledger.pool();
+        let borrowed = self.ledger.staying();
         if borrowed.fits(pool) {
             self.deficit_due_ns = None;
             return Vec::new();
@@ -183,9 +184,10 @@ impl Lending {
             return Vec::new();
         }
         self.deficit_due_ns = None;
-        let cause = match needs_room {
-            true => Cause::Reclaimed { pool, borrowed },
-            false => Cause::PoolShrank { pool, borrowed },
+        let cause = if needs_room {
+            Cause::Reclaimed { pool, borrowed }
+        } else {
+            Cause::PoolShrank { pool, borrowed }
         };
         self.ledger
             .evict_newest(borrowed - pool)

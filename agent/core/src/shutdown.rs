@@ -118,9 +118,10 @@ impl Core {
         }
         // A master that gets no announcement keeps offering this agent, so the framework must back
         // off as after a failure.
-        let reason = match self.link.takes_shutdowns() {
-            true => Reason::AgentDraining,
-            false => Reason::ContainerLaunchFailed,
+        let reason = if self.link.takes_shutdowns() {
+            Reason::AgentDraining
+        } else {
+            Reason::ContainerLaunchFailed
         };
         Err(Failure::dropped(reason, "the task arrived while the machine was shutting down"))
     }

@@ -69,9 +69,10 @@ impl Statistics {
             _ if kind.is_health() => outcome.verdict().is_some_and(|verdict| verdict.is_err()),
             _ => matches!(outcome, CheckOutcome::Failed(_)),
         };
-        let (total_count, failed_count) = match kind.is_health() {
-            true => (&mut self.health_checks, &mut self.health_checks_failed),
-            false => (&mut self.checks, &mut self.checks_failed),
+        let (total_count, failed_count) = if kind.is_health() {
+            (&mut self.health_checks, &mut self.health_checks_failed)
+        } else {
+            (&mut self.checks, &mut self.checks_failed)
         };
         *total_count += 1;
         *failed_count += u64::from(failed);

@@ -478,9 +478,10 @@ fn sent_line(message: &AgentToMaster) -> String {
             )
         }
         Some(agent_to_master::Message::Register(register)) => {
-            let tasks = match register.task_digest.is_empty() {
-                true => format_states(&register.tasks),
-                false => "by digest".to_owned(),
+            let tasks = if register.task_digest.is_empty() {
+                format_states(&register.tasks)
+            } else {
+                "by digest".to_owned()
             };
             format!("register of term {} {tasks}", register.highest_term)
         }

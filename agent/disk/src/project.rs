@@ -84,7 +84,8 @@ impl Project {
     /// # Errors
     /// Fails if the file system has no project quotas.
     pub fn remove_unused(file_system: &Arc<FileSystem>) -> io::Result<()> {
-        let (root, mut next) = (file_system.open()?, IDS.start);
+        let root = file_system.open()?;
+        let mut next = IDS.start;
         while let Some(quota) =
             next_project_quota(&root, next)?.filter(|quota| IDS.contains(&quota.id))
         {

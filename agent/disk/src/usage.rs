@@ -34,9 +34,10 @@ impl Usage {
     /// later. XFS takes up to twice the length, so a file with more space has asked for that space.
     pub(crate) fn without_preallocation(self, length: u64) -> Usage {
         let needed = length.div_ceil(BYTES_PER_INODE).saturating_mul(BYTES_PER_INODE);
-        match (needed..=needed.saturating_mul(3)).contains(&self.bytes) {
-            true => Usage { bytes: needed, ..self },
-            false => self,
+        if (needed..=needed.saturating_mul(3)).contains(&self.bytes) {
+            Usage { bytes: needed, ..self }
+        } else {
+            self
         }
     }
 

@@ -52,7 +52,8 @@ pub fn walk(
     while let Some(entry) = cursor.next_entry()?
         && proceed(count.usage)
     {
-        let (name, flags) = (entry.file_name(), AtFlags::SYMLINK_NOFOLLOW | AtFlags::NO_AUTOMOUNT);
+        let name = entry.file_name();
+        let flags = AtFlags::SYMLINK_NOFOLLOW | AtFlags::NO_AUTOMOUNT;
         let Some(stat) = unless_changed(statat(cursor.current.fd()?, name, flags))? else {
             continue;
         };
@@ -120,9 +121,10 @@ impl Cursor {
     fn descend(&mut self, entry: &DirEntry) -> io::Result<()> {
         let Some(child) = self.open(entry.file_name())? else { return Ok(()) };
         let parent = std::mem::replace(&mut self.current, child);
-        self.ancestors.push(match self.ancestors.len() < OPEN_ANCESTORS_MAX {
-            true => Ancestor::Open(Box::new(parent)),
-            false => Ancestor::Closed { id: id(&parent.stat()?), next_entry: entry.offset() },
+        self.ancestors.push(if self.ancestors.len() < OPEN_ANCESTORS_MAX {
+            Ancestor::Open(Box::new(parent))
+        } else {
+            Ancestor::Closed { id: id(&parent.stat()?), next_entry: entry.offset() }
         });
         Ok(())
     }
@@ -225,7 +227,8 @@ mod tests {
     #[test]
     fn stays_in_the_tree_when_a_deep_directory_is_moved_out() {
         let deep = "d/".repeat(30);
-        let (root, outside) = (tree(&format!("mkdir -p {deep}/last")), tree("touch {1..100}"));
+        let root = tree(&format!("mkdir -p {deep}/last"));
+        let outside = tree("touch {1..100}");
         let move_out = |usage: Usage| {
             if usage.inodes == 31 {
                 fs::rename(root.path().join(&deep), outside.path().join("moved")).unwrap();

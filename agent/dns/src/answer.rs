@@ -91,9 +91,12 @@ pub(crate) fn seen_from_bridge(instance: &Instance, gateway: IpAddr) -> Instance
 }
 
 fn addresses(instances: &[Instance], selection: &Selection) -> BTreeSet<IpAddr> {
-    let addresses = instances.iter().flat_map(|instance| match selection.only_hosts {
-        true => std::slice::from_ref(&instance.host_address),
-        false => &instance.addresses,
+    let addresses = instances.iter().flat_map(|instance| {
+        if selection.only_hosts {
+            std::slice::from_ref(&instance.host_address)
+        } else {
+            &instance.addresses
+        }
     });
     addresses.filter_map(|address| address.parse().ok()).collect()
 }

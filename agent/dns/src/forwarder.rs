@@ -44,12 +44,12 @@ impl Forwarder {
 
     /// Returns the first response that is neither a failure nor a refusal.
     pub(crate) async fn forward(&self, query: &[u8], transport: Transport) -> Option<Vec<u8>> {
-        let resolvers = match self.configured.is_empty() {
-            true => self
-                .of_host
+        let resolvers = if self.configured.is_empty() {
+            self.of_host
                 .optionally_get_with((), host_resolvers)
-                .unwrap_or_else(|| [DEFAULT_RESOLVER].into()),
-            false => Arc::clone(&self.configured),
+                .unwrap_or_else(|| [DEFAULT_RESOLVER].into())
+        } else {
+            Arc::clone(&self.configured)
         };
         let mut attempts = FuturesUnordered::new();
         for (position, &resolver) in (0..).zip(resolvers.iter()) {

@@ -97,7 +97,8 @@ impl Dns {
             }
             self.clients.admit(Client { listener, address, gateway, transport }, Pool::Prompt)
         };
-        let (mut queries, mut connections) = (FuturesUnordered::new(), FuturesUnordered::new());
+        let mut queries = FuturesUnordered::new();
+        let mut connections = FuturesUnordered::new();
         let mut buffer = vec![0; DATAGRAM_BYTES_MAX];
         let mut is_stopping = self.is_stopping.subscribe();
         while !*is_stopping.borrow() {

@@ -172,7 +172,8 @@ async fn tells_missing_names_from_failures_and_refusals() {
 
 #[tokio::test]
 async fn truncates_long_answer_only_over_udp() {
-    let (server, query) = (Server::start().await, query("many.f.mesos", RecordType::A));
+    let server = Server::start().await;
+    let query = query("many.f.mesos", RecordType::A);
     let response = server.ask(&query).await;
     assert!(response.metadata.truncation && !response.answers.is_empty());
     let mut stream = TcpStream::connect(server.tcp).await.unwrap();
@@ -221,8 +222,8 @@ async fn cache_miss_waits_for_registration_and_stop_waits_for_its_answer() {
     let master = Arc::new(FakeMaster::default());
     master.link.send_replace(Link::Closed);
     let dns = Dns::new(master.clone(), Vec::new());
-    let (server, query) =
-        (Server::serve(dns.clone()).await, query("web-prod.f.mesos", RecordType::A));
+    let server = Server::serve(dns.clone()).await;
+    let query = query("web-prod.f.mesos", RecordType::A);
     let stop_and_register = async {
         while master.link.is_closed() {
             tokio::task::yield_now().await;

@@ -172,7 +172,8 @@ fn unpack_zip(
         let entry = archive.by_index(index).map_err(bad_archive)?;
         let raw_path = entry.name().map_err(bad_archive)?.into_owned().into_bytes();
         let path = entry_path(&raw_path)?;
-        let (is_directory, is_symlink) = (entry.is_dir(), entry.is_symlink());
+        let is_directory = entry.is_dir();
+        let is_symlink = entry.is_symlink();
         let mode = entry.unix_mode();
         if path.as_os_str().is_empty() {
             continue;

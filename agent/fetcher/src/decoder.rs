@@ -218,11 +218,14 @@ mod tests {
     /// Regression test: 16 archives of 67 KB took 2 GB of the agent's memory.
     #[test]
     fn a_principal_has_one_large_archive_at_a_time() {
-        let (large_archives, cancel) = (LargeArchives::default(), CancellationToken::new());
+        let large_archives = LargeArchives::default();
+        let cancel = CancellationToken::new();
         let open = |principal: &str, file| {
             let tenant = &Tenant { principal: principal.to_owned(), ..Tenant::default() };
-            let (limits, hidden) = (Limits::default(), &[][..]);
-            let (cancel, large_archives) = (&cancel, &large_archives);
+            let limits = Limits::default();
+            let hidden = &[][..];
+            let cancel = &cancel;
+            let large_archives = &large_archives;
             let context = Context { limits, hidden, cancel, tenant, large_archives };
             let mut content = Vec::new();
             let mut archive = open(Input::new(file, &CancellationToken::new()), &context)?;

@@ -81,14 +81,16 @@ mod tests {
 
     #[test]
     fn cancellation_stops_opening_a_zip_archive() {
-        let (cancel, large_archives) = (CancellationToken::new(), LargeArchives::default());
+        let cancel = CancellationToken::new();
+        let large_archives = LargeArchives::default();
         cancel.cancel();
         let context = context(&cancel, &large_archives);
         let sandbox = tempfile::tempdir().unwrap();
         let tree = Tree::open(sandbox.path(), None).unwrap();
         let mut file = file_with(&b"PK\x01\x02".repeat(1000));
         let name = Path::new("a.zip");
-        let (input, mut evictor) = (file.try_clone().unwrap(), Evictor::new(&cancel));
+        let input = file.try_clone().unwrap();
+        let mut evictor = Evictor::new(&cancel);
         let result = archive::unpack(Kind::Zip, input, name, &tree, &mut evictor, &context);
         assert!(matches!(result, Err(FetchFault::Cancelled)), "{result:?}");
         assert_eq!(file.stream_position().unwrap(), 0, "the file was searched");
@@ -96,7 +98,8 @@ mod tests {
 
     #[test]
     fn cancellation_stops_a_decoder_that_produces_no_output() {
-        let (cancel, large_archives) = (CancellationToken::new(), LargeArchives::default());
+        let cancel = CancellationToken::new();
+        let large_archives = LargeArchives::default();
         let encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
         let empty_members = encoder.finish().unwrap().repeat(10_000);
         let input = Input::new(file_with(&empty_members), &cancel);

@@ -375,8 +375,8 @@ fn reports_stalled_interrupted_and_refused_downloads() {
 fn a_cancelled_fetch_ends_though_the_server_is_silent() {
     let (request_tx, request_rx) = mpsc::channel::<()>();
     let (release_tx, release_rx) = mpsc::channel::<()>();
-    let (request_tx, release_rx) =
-        (parking_lot::Mutex::new(request_tx), parking_lot::Mutex::new(release_rx));
+    let request_tx = parking_lot::Mutex::new(request_tx);
+    let release_rx = parking_lot::Mutex::new(release_rx);
     let server = serve(move |_, _| {
         request_tx.lock().send(()).unwrap();
         let _ = release_rx.lock().recv();

@@ -59,7 +59,8 @@ fn append(
     name: &Path,
     archive: &mut impl Write,
 ) -> io::Result<()> {
-    let (mode, mtime) = (metadata.mode() & 0o777, metadata.mtime().try_into().unwrap_or(0));
+    let mode = metadata.mode() & 0o777;
+    let mtime = metadata.mtime().try_into().unwrap_or(0);
     let header = Header { path: name.to_owned(), mode, mtime, ..Header::default() };
     if metadata.is_dir() {
         // The receiver must be able to fill and move the directory.
@@ -73,7 +74,8 @@ fn append(
 }
 
 fn append_file(file: &File, header: Header, archive: &mut impl Write) -> io::Result<()> {
-    let (mut fingerprint, mut buffer) = (Fingerprint::new(file)?, Vec::new());
+    let mut fingerprint = Fingerprint::new(file)?;
+    let mut buffer = Vec::new();
     let size = match file.take(READ_AHEAD_BYTES).read_to_end(&mut buffer)? as u64 {
         READ_AHEAD_BYTES => file.metadata()?.len(),
         whole => whole,

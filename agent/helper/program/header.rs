@@ -75,14 +75,15 @@ impl Header {
 
     /// Returns the next header, or `None` at the end of the archive.
     pub(crate) fn read(archive: &mut impl Read) -> io::Result<Option<Header>> {
-        let (mut path, mut target) = (None, None);
+        let mut path = None;
+        let mut target = None;
         while let Some(header) = Header::read_block(archive)? {
             let long = match (header.kind, header.size) {
                 (LONG_PATH, ..=PATH_MAX) => &mut path,
                 (LONG_TARGET, ..=PATH_MAX) => &mut target,
                 _ => {
-                    let (path, target) =
-                        (path.unwrap_or(header.path), target.unwrap_or(header.target));
+                    let path = path.unwrap_or(header.path);
+                    let target = target.unwrap_or(header.target);
                     return Ok(Some(Header { path, target, ..header }));
                 }
             };

@@ -73,7 +73,8 @@ impl Pull {
         // it.
         let keep_data = result.as_ref().is_err_and(PullError::is_transient);
         let store = self.store.clone();
-        let (origins, chain_ids) = (plan.origins(), plan.chain_ids());
+        let origins = plan.origins();
+        let chain_ids = plan.chain_ids();
         blocking(move || {
             if !keep_data {
                 store.discard(&origins, &chain_ids);
@@ -177,7 +178,9 @@ impl Pull {
     }
 
     async fn commit(&self, content: Arc<Content>) -> Result<Image, PullError> {
-        let (store, reference, access) = (self.store.clone(), self.reference.clone(), self.access);
+        let store = self.store.clone();
+        let reference = self.reference.clone();
+        let access = self.access;
         let (image, ticket) = blocking(move || store.commit(reference, access, content)).await?;
         if let Some(ticket) = ticket {
             tracing::debug!(

@@ -131,7 +131,8 @@ mod tests {
                 free_bytes = free_bytes.checked_sub(bytes).ok_or(ErrorKind::StorageFull)?;
                 Ok(())
             };
-            let (target, limits) = (TempDir::new().unwrap(), UnpackLimits::default());
+            let target = TempDir::new().unwrap();
+            let limits = UnpackLimits::default();
             let archive = &header.as_bytes()[..];
             let result = unpack_guarded(archive, None, target.path(), &lower, limits, &mut reserve);
             let Err(UnpackError::Entry { source, .. }) = &result else { panic!("{result:?}") };

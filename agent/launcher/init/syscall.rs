@@ -149,7 +149,8 @@ pub fn pipe() -> Result<(i32, i32), i32> {
 /// Creates a pseudo-terminal. Returns its master and its slave, or the errno.
 pub fn pseudo_terminal() -> Result<(i32, i32), i32> {
     let checked = |result: isize| if result < 0 { Err(-result as i32) } else { Ok(result as usize) };
-    let (flags, unlocked) = (O_RDWR | O_NOCTTY | O_CLOEXEC, 0_i32);
+    let flags = O_RDWR | O_NOCTTY | O_CLOEXEC;
+    let unlocked = 0_i32;
     // SAFETY: the kernel reads a C string and one integer.
     unsafe {
         let master = checked(call(number::OPENAT, [AT_FDCWD as usize, c"/dev/ptmx".as_ptr() as usize, flags, 0]))?;

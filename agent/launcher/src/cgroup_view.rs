@@ -101,7 +101,8 @@ mod tests {
     #[test]
     fn finds_cgroup_in_mount_of_subtree() {
         let mount = tempfile::tempdir().expect("directory");
-        let (top, own) = (mount.path(), mount.path().join("mezzo/c"));
+        let top = mount.path();
+        let own = mount.path().join("mezzo/c");
         fs::create_dir_all(&own).expect("cgroup");
         for (cgroup, expected) in
             [("/mezzo/c", &*own), ("/outer/mezzo/c", &own), ("/outer", top), ("/..", top)]

@@ -113,7 +113,8 @@ impl LauncherClient {
         let socket = Arc::new(socket);
         let calls: Calls = Arc::new(Mutex::new(Some(HashMap::new())));
         let reader = {
-            let (socket, calls) = (Arc::clone(&socket), Arc::clone(&calls));
+            let socket = Arc::clone(&socket);
+            let calls = Arc::clone(&calls);
             thread::Builder::new()
                 .name("launcher-client".to_owned())
                 .spawn(move || read_messages(&socket, &calls, on_event))?

@@ -43,9 +43,12 @@ pub(crate) fn needs_devices(spec: &ProcessSpec) -> bool {
 impl Devices {
     /// Returns a detached mount for the container's `/dev`, if it needs one.
     pub fn take(&mut self, spec: &ProcessSpec) -> io::Result<Option<OwnedFd>> {
-        let mount = || match spec.user_namespace {
-            true => self.spare.take().map_or_else(|| create_dev_mount(HOST_ID_OF_ROOT), Ok),
-            false => create_dev_mount(0),
+        let mount = || {
+            if spec.user_namespace {
+                self.spare.take().map_or_else(|| create_dev_mount(HOST_ID_OF_ROOT), Ok)
+            } else {
+                create_dev_mount(0)
+            }
         };
         needs_devices(spec).then(mount).transpose()
     }

@@ -149,9 +149,10 @@ pub(crate) enum BaseEnvironment {
 
 impl BaseEnvironment {
     pub fn of(context: &CommandContext) -> BaseEnvironment {
-        match context.environment.is_empty() {
-            true => BaseEnvironment::Inherited,
-            false => BaseEnvironment::Stored(context.environment.clone()),
+        if context.environment.is_empty() {
+            BaseEnvironment::Inherited
+        } else {
+            BaseEnvironment::Stored(context.environment.clone())
         }
     }
 }

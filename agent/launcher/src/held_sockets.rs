@@ -84,7 +84,8 @@ mod tests {
 
     #[test]
     fn sockets_expire_only_while_their_owner_is_away() {
-        let (mut held, now) = (HeldSockets::default(), Instant::now());
+        let mut held = HeldSockets::default();
+        let now = Instant::now();
         held.set(1, "old".to_owned(), sockets());
         held.connection_closed(1, now);
         assert_eq!(held.expire(now), Some(HOLD_TIME));

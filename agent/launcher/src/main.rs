@@ -90,8 +90,12 @@ enum UsageError {
 }
 
 fn parse(arguments: Vec<OsString>) -> Result<Command, UsageError> {
-    let (mut socket, mut log, mut cgroup_procs, mut foreground) = (None, None, Vec::new(), false);
-    let (mut state, mut rollback_reason) = (None, None);
+    let mut socket = None;
+    let mut log = None;
+    let mut cgroup_procs = Vec::new();
+    let mut foreground = false;
+    let mut state = None;
+    let mut rollback_reason = None;
     let mut arguments = arguments.into_iter();
     while let Some(argument) = arguments.next() {
         let name = argument.to_string_lossy().into_owned();

@@ -194,7 +194,8 @@ impl<'a> OpenMount<'a> {
     /// directory.
     fn open_target(&self, is_directory: bool, owners: Owners) -> io::Result<OwnedFd> {
         let target = open_or_create(self.target(), is_directory, owners)?;
-        let (found, root) = (fstat(&target)?, stat("/")?);
+        let found = fstat(&target)?;
+        let root = stat("/")?;
         if (found.st_dev, found.st_ino) == (root.st_dev, root.st_ino) {
             return Err(Errno::EINVAL.into());
         }
@@ -259,9 +260,12 @@ pub(crate) fn open_or_create(
     }
     while let Some(next) = missing.pop() {
         let name = next.file_name().ok_or(Errno::ENOENT)?;
-        let create = || match is_directory || !missing.is_empty() {
-            true => mkdirat(&opened, name, Mode::from_bits_truncate(0o755)),
-            false => mknodat(&opened, name, SFlag::S_IFREG, Mode::from_bits_truncate(0o644), 0),
+        let create = || {
+            if is_directory || !missing.is_empty() {
+                mkdirat(&opened, name, Mode::from_bits_truncate(0o755))
+            } else {
+                mknodat(&opened, name, SFlag::S_IFREG, Mode::from_bits_truncate(0o644), 0)
+            }
         };
         if path.is_relative() {
             as_user(owners.user, create)?;
@@ -269,7 +273,8 @@ pub(crate) fn open_or_create(
             // The parent directory is in the container's own image, not on a volume of the host. So
             // it is safe to create the path as root, bypassing permission checks.
             create()?;
-            let (uid, gid) = (Uid::from_raw(owners.root), Gid::from_raw(owners.root));
+            let uid = Uid::from_raw(owners.root);
+            let gid = Gid::from_raw(owners.root);
             fchownat(&opened, name, Some(uid), Some(gid), AtFlags::AT_SYMLINK_NOFOLLOW)?;
         } else {
             as_user(root, create).or_else(|_| as_user(owners.user, create))?;

@@ -50,9 +50,10 @@ impl<'a> NewRoot<'a> {
             spec,
             root: overlays.mount(&spec.overlay)?,
             sandbox: copy_mounts_at(Path::new("."))?,
-            cgroups: match spec.host_cgroups {
-                true => CgroupView::of_host()?,
-                false => CgroupView::in_new_namespace()?,
+            cgroups: if spec.host_cgroups {
+                CgroupView::of_host()?
+            } else {
+                CgroupView::in_new_namespace()?
             },
             host_devices: copy_if(spec.privileged, "/dev")?,
             host_shared_memory: copy_if(shares_ipc, "/dev/shm")?,

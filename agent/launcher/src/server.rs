@@ -528,7 +528,8 @@ impl Server {
             self.devices.refill();
         }
         let context = CommandContext::of(&plan);
-        let (id, exit_file) = (plan.spec.container, plan.files.exit_file);
+        let id = plan.spec.container;
+        let exit_file = plan.files.exit_file;
         self.launching.insert(id.clone(), token);
         let source = Source::Launching { pipe: reader, container: id.clone() };
         self.sources.insert(token, source);

@@ -98,12 +98,14 @@ fn has_same_content(left: &File, right: &File) -> io::Result<bool> {
     if left.metadata()?.len() != right.metadata()?.len() {
         return Ok(false);
     }
-    let (mut left, mut right) = (left, right);
+    let mut left = left;
+    let mut right = right;
     let mut buffers = [vec![0; CHUNK], vec![0; CHUNK]];
     loop {
         let [left_buffer, right_buffer] = &mut buffers;
         let length = left.read(left_buffer)?;
-        let (left_chunk, right_chunk) = (&left_buffer[..length], &mut right_buffer[..length]);
+        let left_chunk = &left_buffer[..length];
+        let right_chunk = &mut right_buffer[..length];
         right.read_exact(right_chunk)?;
         if left_chunk != right_chunk {
             return Ok(false);

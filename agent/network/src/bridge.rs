@@ -220,7 +220,8 @@ impl Bridge {
         };
         log_failure(self.reconcile_lease(lease));
         log_failure(self.conntrack.forget_udp_flows(lease));
-        let (bridge, number) = (Arc::downgrade(self), lease.number);
+        let bridge = Arc::downgrade(self);
+        let number = lease.number;
         let delete = async move {
             tokio::time::sleep(LINK_GRACE).await;
             let Some(bridge) = bridge.upgrade() else { return };

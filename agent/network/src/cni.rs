@@ -102,8 +102,10 @@ impl Cni {
         let mut attachment = Attachment::default();
         for (endpoint, membership) in endpoints.iter_mut().zip(&request.networks) {
             let result = self.add_endpoint(id, endpoint).await?;
-            let (network, ports) = (membership.name.clone(), membership.ports.clone());
-            let (addresses, gateway) = (result.addresses(), result.gateway());
+            let network = membership.name.clone();
+            let ports = membership.ports.clone();
+            let addresses = result.addresses();
+            let gateway = result.gateway();
             attachment.interfaces.push(Interface {
                 network,
                 addresses,
@@ -200,7 +202,8 @@ impl Cni {
     }
 
     fn locate(&self, plugin: &Plugin) -> Result<PathBuf, NetworkError> {
-        let (name, directories) = (&plugin.program, &self.config.cni_plugin_dirs);
+        let name = &plugin.program;
+        let directories = &self.config.cni_plugin_dirs;
         let path = directories
             .iter()
             .map(|directory| directory.join(name))

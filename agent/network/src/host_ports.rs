@@ -64,7 +64,8 @@ pub(crate) fn reserve(mapping: &PortMapping) -> Result<Socket, NetworkError> {
 }
 
 fn bind(address: IpAddr, port: u16, protocol: Protocol) -> io::Result<Socket> {
-    let (address, is_tcp) = (SocketAddr::new(address, port), protocol == Protocol::Tcp);
+    let address = SocketAddr::new(address, port);
+    let is_tcp = protocol == Protocol::Tcp;
     let kind = if is_tcp { Type::STREAM } else { Type::DGRAM };
     let socket = Socket::new(Domain::for_address(address), kind, None)?;
     if address.is_ipv6() {

@@ -211,7 +211,8 @@ fn parse_link(reply: Message) -> Option<Link> {
 /// Returns the index of a link and one of its addresses.
 fn parse_address(reply: Message) -> Option<(u32, IpAddr)> {
     let Message::NewAddress(message) = reply else { return None };
-    let (mut local, mut other) = (None, None);
+    let mut local = None;
+    let mut other = None;
     for attribute in message.attributes {
         match attribute {
             AddressAttribute::Local(address) => local = Some(address),

@@ -93,7 +93,8 @@ impl Netlink {
         &self,
         select: impl Fn(M) -> Option<T>,
     ) -> io::Result<Vec<T>> {
-        let (mut replies, mut datagram) = (Vec::new(), Vec::with_capacity(DATAGRAM_BYTES));
+        let mut replies = Vec::new();
+        let mut datagram = Vec::with_capacity(DATAGRAM_BYTES);
         loop {
             datagram.clear();
             // The kernel answers during `send` and `recv`, so waiting could only hang.

@@ -109,7 +109,8 @@ impl Networks {
         }
         let container = Arc::new(Container::default());
         let mut resources = container.resources.clone().lock_owned().await;
-        let (shared, id) = (self.0.clone(), id.to_owned());
+        let shared = self.0.clone();
+        let id = id.to_owned();
         match shared.containers.lock().entry(id.clone()) {
             Entry::Occupied(_) => return Err(NetworkError::AlreadyAttached(id)),
             Entry::Vacant(entry) => entry.insert(container.clone()),
@@ -132,7 +133,8 @@ impl Networks {
     /// dropped.
     pub async fn detach(&self, id: &str) {
         let Some(container) = self.0.containers.lock().remove(id) else { return };
-        let (shared, id) = (self.0.clone(), id.to_owned());
+        let shared = self.0.clone();
+        let id = id.to_owned();
         let work = async move {
             let resources = std::mem::take(&mut *container.resources.lock().await);
             shared.release(id, resources).await;
@@ -283,7 +285,8 @@ impl Shared {
             self.cluster.remove_guest(&id).await;
         }
         self.cni.delete(&id, &mut endpoints).await;
-        let (shared, pin) = (self.clone(), self.namespace_dir.join(&id));
+        let shared = self.clone();
+        let pin = self.namespace_dir.join(&id);
         unblock(move || {
             if let Some(lease) = lease {
                 shared.bridge.detach(&lease);

@@ -228,10 +228,13 @@ impl ConnectionDriver {
                 state.machine.link_up(now, link, &mut self.requests);
                 self.apply_requests(now, agent);
             }
-            Err(status) => match self.route.on_stream_failed(generation, &status) {
-                true => self.to_dial.push_back(agent),
-                false => self.dial_later(now, agent),
-            },
+            Err(status) => {
+                if self.route.on_stream_failed(generation, &status) {
+                    self.to_dial.push_back(agent)
+                } else {
+                    self.dial_later(now, agent)
+                }
+            }
         }
     }
 
@@ -261,11 +264,12 @@ impl ConnectionDriver {
                 // If the agent was registered for at least `STABLE_LINK_DURATION`, reconnect
                 // without backoff. The likely cause of the disconnection is a failover, and a new
                 // leader is probably ready.
-                match registered_for
+                if registered_for
                     .is_some_and(|nanos| u128::from(nanos) >= STABLE_LINK_DURATION.as_nanos())
                 {
-                    true => self.to_dial.push_back(agent),
-                    false => self.dial_later(now, agent),
+                    self.to_dial.push_back(agent)
+                } else {
+                    self.dial_later(now, agent)
                 }
             }
         }

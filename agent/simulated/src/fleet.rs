@@ -53,9 +53,12 @@ pub(crate) struct FleetCounters {
 
 impl FleetCounters {
     pub(crate) fn record_registration(&self, is_registered: bool) {
-        self.registered.send_modify(|count| match is_registered {
-            true => *count += 1,
-            false => *count -= 1,
+        self.registered.send_modify(|count| {
+            if is_registered {
+                *count += 1;
+            } else {
+                *count -= 1;
+            }
         });
         self.failure_logged.store(false, Ordering::Relaxed);
     }

@@ -47,8 +47,8 @@ fn run(arguments: &Arguments) -> Result<(), Box<dyn std::error::Error>> {
     mezzo_telemetry::init_logging(arguments.log_level.as_deref())?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     runtime.block_on(async {
-        let (mut interrupt, mut terminate) =
-            (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+        let mut interrupt = signal(SignalKind::interrupt())?;
+        let mut terminate = signal(SignalKind::terminate())?;
         let mut fleet = Fleet::start(&arguments.flags)?;
         let mut ready = false;
         loop {

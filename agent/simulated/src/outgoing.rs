@@ -46,7 +46,8 @@ pub(crate) struct QueueFull;
 
 pub(crate) fn outgoing() -> (Sender, Messages, CloseSignal) {
     let shared = Arc::new(Mutex::new(Shared::default()));
-    let (for_messages, for_close_signal) = (Arc::clone(&shared), Arc::clone(&shared));
+    let for_messages = Arc::clone(&shared);
+    let for_close_signal = Arc::clone(&shared);
     (Sender { shared }, Messages { shared: for_messages }, CloseSignal { shared: for_close_signal })
 }
 

@@ -65,7 +65,9 @@ impl Files {
                 path.len()
             )));
         }
-        let (files, caller, path) = (self.clone(), caller.clone(), path.to_owned());
+        let files = self.clone();
+        let caller = caller.clone();
+        let path = path.to_owned();
         let list = move || -> Result<T, HttpError> {
             let sandbox_path =
                 files.resolve_authorized(&caller, &path)?.ok_or(SandboxPathError::Missing)?;
@@ -78,7 +80,8 @@ impl Files {
                     path.len()
                 )));
             }
-            let (mut users, mut groups) = (BTreeMap::new(), BTreeMap::new());
+            let mut users = BTreeMap::new();
+            let mut groups = BTreeMap::new();
             let info = |entry| file_info(&path, entry, &mut users, &mut groups);
             Ok(render(entries.into_iter().map(info).collect()))
         };
@@ -119,7 +122,9 @@ impl Files {
         work: impl FnOnce(SandboxPath, Files) -> Result<T, SandboxPathError> + Send + 'static,
     ) -> Result<T, HttpError> {
         let threads = self.threads.of(caller);
-        let (files, caller, path) = (self.clone(), caller.clone(), path.to_owned());
+        let files = self.clone();
+        let caller = caller.clone();
+        let path = path.to_owned();
         let task = threads.run(move || -> Result<T, HttpError> {
             let sandbox_path =
                 files.resolve_authorized(&caller, &path)?.ok_or(SandboxPathError::Missing)?;
@@ -229,12 +234,14 @@ async fn download(
         Ok((source, span))
     });
     let (source, span) = opened.await?;
-    let (source, threads) = (Arc::new(source), files.threads.of(caller));
+    let source = Arc::new(source);
+    let threads = files.threads.of(caller);
     // Read each chunk only when the connection is ready for it, so that nothing is buffered for a
     // slow client.
     let chunks =
         futures::stream::try_unfold((span.unrotated, permit), move |(position, permit)| {
-            let (source, threads) = (Arc::clone(&source), threads.clone());
+            let source = Arc::clone(&source);
+            let threads = threads.clone();
             let read = move || {
                 let remaining = usize::try_from(span.end - position).unwrap_or(usize::MAX);
                 let (data_position, data) = source.read(position, remaining.min(CHUNK_BYTES))?;
@@ -272,7 +279,8 @@ async fn download(
 
 /// Maps the virtual paths of the tasks that the caller may view to their sandbox directories.
 async fn debug(files: &Files, caller: &Caller, query: Option<&str>) -> Result<Response, HttpError> {
-    let (files, caller) = (files.clone(), caller.clone());
+    let files = files.clone();
+    let caller = caller.clone();
     let paths = run_blocking(move || {
         let path = |virtual_path: String| {
             let sandbox_dir = files.resolve(&virtual_path)?.sandbox;
@@ -481,7 +489,8 @@ mod tests {
         let large = vec![0; 16 * CHUNK_BYTES];
         std::fs::write(directory.join("large"), large).unwrap();
         let get = |path: &'static str, name: &str| {
-            let (files, query) = (files.clone(), Some(format!("path=/{RUN}/{name}")));
+            let files = files.clone();
+            let query = Some(format!("path=/{RUN}/{name}"));
             let caller = Caller::new(None, Default::default());
             async move { handle(&files, &caller, path, query).await }
         };

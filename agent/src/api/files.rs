@@ -90,7 +90,8 @@ impl Files {
         locks: LogLocks,
         open_files: OpenFiles,
     ) -> io::Result<Self> {
-        let (threads, changes) = (ReadThreads::new(), Changes::start()?);
+        let threads = ReadThreads::new();
+        let changes = Changes::start()?;
         Ok(Files {
             view,
             work_dir: work_dir.into(),
@@ -119,7 +120,8 @@ impl Files {
     ) -> Result<Reader, FileError> {
         let permit = self.open_files.open(caller)?;
         let read_error = |source| FileError::Read { path: name.to_owned(), source };
-        let (threads, locks) = (self.threads.of(caller), self.locks.clone());
+        let threads = self.threads.of(caller);
+        let locks = self.locks.clone();
         let dropped = self.dropped_output(&sandbox, name);
         let opened = threads.run(move || {
             let source = open_run(&sandbox)
@@ -177,7 +179,8 @@ impl Files {
         let location = location.map_err(|_| FileError::Ambiguous { task: task.clone() })?;
         let read_error = |source| FileError::Read { path: request.path.clone(), source };
         let thread_error = |error: JoinError| read_error(io::Error::other(error));
-        let (files, threads) = (self.clone(), self.threads.of(caller));
+        let files = self.clone();
+        let threads = self.threads.of(caller);
         let (directory, stage) = match location {
             Some(mut location) => {
                 let container = location.container.as_ref();
@@ -197,13 +200,15 @@ impl Files {
             }
             None => {
                 let framework = framework.ok_or_else(|| unknown_task(caller, &task))?;
-                let (caller, executor) = (caller.clone(), ExecutorId::from(task.as_str()));
+                let caller = caller.clone();
+                let executor = ExecutorId::from(task.as_str());
                 let find = move || files.find_authorized_run(&caller, &framework, &executor, None);
                 let latest = threads.run(find).await.map_err(thread_error)??;
                 (latest.ok_or(FileError::NoTask { task: task.clone() })?, None)
             }
         };
-        let (path, locks) = (request.path.clone(), self.locks.clone());
+        let path = request.path.clone();
+        let locks = self.locks.clone();
         let absolute_offsets = request.follow || request.with_rotated;
         let dropped = self.dropped_output(&directory, &path).filter(|_| absolute_offsets);
         let is_copy = !absolute_offsets && request.offset == 0;
@@ -463,7 +468,8 @@ mod tests {
     async fn copy_fails_unless_the_file_has_only_grown() {
         let fixture = Fixture::new();
         fixture.put_task(TaskStage::Running);
-        let (path, length) = (fixture.sandbox().join("data"), 2 * CHUNK_BYTES);
+        let path = fixture.sandbox().join("data");
+        let length = 2 * CHUNK_BYTES;
         for (byte, new_length, is_valid) in [
             (1, length + 1, true),
             (2, length + 1, false),
@@ -599,7 +605,8 @@ mod tests {
             errors
         }
 
-        let (empty, fixture) = (Fixture::new(), Fixture::new());
+        let empty = Fixture::new();
+        let fixture = Fixture::new();
         let rules = r#"[{"principals": {"type": "NONE"}, "users": {"values": ["bob"]}}]"#;
         let hides_bob = format!(r#"{{"view_tasks": {rules}, "access_sandboxes": {rules}}}"#);
         // The second framework makes the task id ambiguous.

@@ -72,7 +72,8 @@ mod tests {
     fn limits_open_files_per_principal() {
         let files = OpenFiles::new(1600);
         let caller = |name: &str| Caller::new(Some(Principal::new(name)), Arc::default());
-        let (greedy, other) = (caller("greedy"), caller("other"));
+        let greedy = caller("greedy");
+        let other = caller("other");
         let mut open = Vec::from_iter((0..1000).map_while(|_| files.open(&greedy).ok()));
         assert_eq!(open.len(), 100);
         assert!(files.open(&other).is_ok());

@@ -112,7 +112,8 @@ pub(super) async fn invoke<T: Send + 'static>(
     // For the calls that list state, only the call's type (`kind`) matters. Drop the rest, because
     // it could hold much memory while the request waits for a blocking thread.
     drop(call);
-    let (view, caller) = (context.view.clone(), caller.clone());
+    let view = context.view.clone();
+    let caller = caller.clone();
     let list = move || {
         let mut response = OperatorResponse { r#type: response_type(kind), ..Default::default() };
         fill(&view.seen_by(&caller), &mut response);
@@ -283,8 +284,8 @@ mod tests {
     /// Each call copies all tasks, which would occupy all worker threads of the async runtime.
     #[tokio::test]
     async fn builds_lists_on_blocking_threads() {
-        let (context, caller) =
-            (Context::idle(View::default()), Caller::new(None, Default::default()));
+        let context = Context::idle(View::default());
+        let caller = Caller::new(None, Default::default());
         for kind in [
             Type::GetState,
             Type::GetTasks,
@@ -323,8 +324,8 @@ mod tests {
     /// they are decoded.
     #[tokio::test]
     async fn counts_decoded_call_in_memory_budget() {
-        let (context, caller) =
-            (Context::idle(View::default()), Caller::new(None, Default::default()));
+        let context = Context::idle(View::default());
+        let caller = Caller::new(None, Default::default());
         let excluded_images = vec![v1::Image::default(); 50_000];
         let call = Call {
             r#type: Some(Type::GetContainers as i32),

@@ -188,7 +188,8 @@ impl Reader {
             Some(follow) => *follow.stage.borrow_and_update() == TaskStage::Ended,
             None => true,
         };
-        let (content, position) = (Arc::clone(&self.content), self.cursor.position);
+        let content = Arc::clone(&self.content);
+        let position = self.cursor.position;
         let read = self.threads.run(move || {
             let (position, data) = content.read(position)?;
             let has_changed = data.is_empty() && !content.is_intact(position)?;

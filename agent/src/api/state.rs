@@ -101,10 +101,7 @@ fn state(context: &Context, caller: &Caller) -> Vec<u8> {
         let key = (framework.to_string(), executor.to_string());
         runs.insert(key, (container.to_string(), directory.unwrap_or_default()));
     }
-    let flags = match caller.may(Action::ViewFlags, None) {
-        true => context.flags.as_slice(),
-        false => &[],
-    };
+    let flags = if caller.may(Action::ViewFlags, None) { context.flags.as_slice() } else { &[] };
     let snapshot = StateSnapshot { overview: view.seen_by(caller).overview(), runs, flags };
     let mut out = Vec::new();
     write_state(&mut out, context, &snapshot);

@@ -42,7 +42,9 @@ async fn measure_visible<T: Send + 'static>(
     caller: &Caller,
     render: impl FnOnce(Readings) -> T + Send + 'static,
 ) -> Result<T, HttpError> {
-    let (meter, view, caller) = (context.meter.clone(), context.view.clone(), caller.clone());
+    let meter = context.meter.clone();
+    let view = context.view.clone();
+    let caller = caller.clone();
     run_blocking(move || render(retain_visible(&view, &caller, meter.measure_all().0))).await
 }
 
@@ -130,7 +132,8 @@ pub(super) async fn usage_history(
     request: UsageHistoryRequest,
 ) -> Result<UsageHistoryResponse, HttpError> {
     let UsageHistoryRequest { framework_id, task_id_prefix, container_id, current_only } = request;
-    let (meter, view) = (context.meter.clone(), context.view.clone());
+    let meter = context.meter.clone();
+    let view = context.view.clone();
     let read = move || {
         let viewer = view.seen_by(&caller);
         meter.usage_history(current_only, |target| {
@@ -190,18 +193,18 @@ pub(super) async fn containers_json(
     };
     let meter = context.meter.clone();
     let render = |readings: Readings| readings_to_json(&readings, entry_with_status);
-    let text = match filter == Filter::default() {
-        true => measure_visible(context, caller, render).await,
-        false => {
-            let (view, caller) = (context.view.clone(), caller.clone());
-            let measure = move || {
+    let text = if filter == Filter::default() {
+        measure_visible(context, caller, render).await
+    } else {
+        let (view, caller) = (context.view.clone(), caller.clone());
+        let measure =
+            move || {
                 let viewer = view.seen_by(&caller);
                 render(meter.measure_matching(|target| {
                     filter.accepts(target) && viewer.sees_container(target)
                 }))
             };
-            run_blocking(measure).await
-        }
+        run_blocking(measure).await
     };
     json_or_error(query, text)
 }

@@ -46,7 +46,8 @@ impl Drivers {
             container,
             namespace,
         };
-        let (limits, budget) = (context.limits, context.budget.clone());
+        let limits = context.limits;
+        let budget = context.budget.clone();
         let executors = Executors::new(
             api,
             Config { limits, budget, message_bytes_max: MAX_EXECUTOR_BYTES, address, tokens },

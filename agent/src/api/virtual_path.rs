@@ -84,8 +84,8 @@ impl Files {
         if let Some((name, path)) = child("containers/", relative) {
             let entry = self.nested.as_ref()?.get(name)?;
             let owner = &entry.record.owner;
-            let (framework, executor) =
-                (owner.framework.as_str().into(), owner.executor.as_str().into());
+            let framework = owner.framework.as_str().into();
+            let executor = owner.executor.as_str().into();
             let parsed =
                 ParsedSandboxPath { framework, executor, container: Some(entry.id()), path };
             return Some(self.descend(parsed, name.to_owned()));

@@ -40,8 +40,8 @@ impl VolumeApi {
         caller
             .check_all(Action::DestroyVolumes)
             .map_err(|denied| http_error_status(denied.into()))?;
-        let (disks, storage) =
-            (Arc::clone(&self.disks), Arc::clone(&self.storage).lock_owned().await);
+        let disks = Arc::clone(&self.disks);
+        let storage = Arc::clone(&self.storage).lock_owned().await;
         let removal =
             tokio::task::spawn_blocking(move || disks.remove_named_volume(&storage, &role, &name));
         removal.await.map_err(|error| Status::internal(error.to_string()))?.map_err(|error| {

@@ -54,7 +54,8 @@ async fn save_changes(dns: Dns, path: PathBuf, stop: CancellationToken) {
             () = dns.cache_changed() => {}
             () = stop.cancelled() => return,
         }
-        let (dns, path) = (dns.clone(), path.clone());
+        let dns = dns.clone();
+        let path = path.clone();
         if let Ok(Err(error)) = task::spawn_blocking(move || save(&dns, &path)).await {
             tracing::warn!(%error, "could not save the DNS cache");
         }

@@ -144,7 +144,8 @@ impl ExecutorHandle {
         container: Option<ContainerId>,
         stream: Option<(ExecutorStreamId, mpsc::Sender<QueuedMessage<ExecutorEvent>>)>,
     ) -> Result<oneshot::Receiver<ExecutorCallResult>, DispatchError> {
-        let (framework, call_bytes) = (FrameworkId::from(&call.framework_id), memory_of(&call));
+        let framework = FrameworkId::from(&call.framework_id);
+        let call_bytes = memory_of(&call);
         let updates =
             call.subscribe.as_ref().map_or(0, |subscribe| subscribe.unacknowledged_updates.len());
         let bytes = call_bytes + (1 + updates.min(REPLAYED_UPDATES_MAX)) * EFFECT_BYTES;
@@ -183,7 +184,8 @@ impl Subscription {
 
 impl Drop for Subscription {
     fn drop(&mut self) {
-        let (inbox, gone) = (self.inbox.clone(), ExecutorMessage::Gone(self.stream));
+        let inbox = self.inbox.clone();
+        let gone = ExecutorMessage::Gone(self.stream);
         // A destructor cannot await, so a task sends the message. The send fails harmlessly if the
         // event loop has stopped.
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {

@@ -127,12 +127,14 @@ mod tests {
     use super::*;
 
     fn to_executor(event: Event) -> Action {
-        let (stream, event) = (ExecutorStreamId(1), Box::new(ExecutorEvent::Other(event)));
+        let stream = ExecutorStreamId(1);
+        let event = Box::new(ExecutorEvent::Other(event));
         Action::Effect(Box::new(Effect::ExecutorEvent { stream, event, after: Position(1) }))
     }
 
     fn to_master(link: u64) -> Action {
-        let (link, message) = (LinkId(link), Box::default());
+        let link = LinkId(link);
+        let message = Box::default();
         Action::Effect(Box::new(Effect::Send { link, message, after: Position(1) }))
     }
 
@@ -155,8 +157,8 @@ mod tests {
     /// kills are deferred.
     #[test]
     fn fails_creation_of_volumes() {
-        let (operation, volumes) =
-            (Uuid16::from_slice(&[7; 16]).expect("16 bytes"), Resources::default());
+        let operation = Uuid16::from_slice(&[7; 16]).expect("16 bytes");
+        let volumes = Resources::default();
         let make = Effect::MakeVolumes { operation, volumes, after: Position(1) };
         let verdict = FullDisk::default().decide(Action::Effect(Box::new(make)));
         assert!(matches!(verdict, Verdict::FailCreation(failed) if failed == operation));
@@ -176,7 +178,8 @@ mod tests {
             user: "nobody".to_owned(),
             resources: Resources::default(),
         });
-        let (mut full_disk, after) = (FullDisk::default(), Position(1));
+        let mut full_disk = FullDisk::default();
+        let after = Position(1);
         let launch = Action::Effect(Box::new(Effect::Launch { spec, after }));
         let kill =
             |id: &str| Action::Effect(Box::new(Effect::Destroy { container: id.into(), after }));

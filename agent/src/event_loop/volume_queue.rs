@@ -114,7 +114,8 @@ impl VolumeQueue {
             return;
         }
         let batch = std::mem::take(&mut self.next);
-        let (volumes, destroyed) = (Arc::clone(&self.volumes), batch.destroyed.clone());
+        let volumes = Arc::clone(&self.volumes);
+        let destroyed = batch.destroyed.clone();
         let task = spawn_blocking(move || {
             destroyed.iter().for_each(|resources| volumes.remove(resources));
             volumes.finish_removals();
@@ -192,7 +193,8 @@ mod tests {
     }
 
     fn create_action(role: &str) -> Action {
-        let (operation, volumes) = (Uuid16::default(), volume(role));
+        let operation = Uuid16::default();
+        let volumes = volume(role);
         Action::Effect(Box::new(Effect::MakeVolumes { operation, volumes, after: Position::NONE }))
     }
 

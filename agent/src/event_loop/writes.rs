@@ -63,7 +63,8 @@ impl EventLoop {
     pub(super) fn write(&mut self) -> Result<(), LoopError> {
         let Some(UnwrittenChanges { changes, sync }) = self.unwritten.take() else { return Ok(()) };
         mezzo_fault_points::hit!("agent.records.writing");
-        let (batch, position) = (changes.into_batch(), self.position);
+        let batch = changes.into_batch();
+        let position = self.position;
         self.bytes_since_write = 0;
         let done = self.write_callback(position);
         let store = &self.agent.records;
@@ -124,7 +125,8 @@ impl EventLoop {
         if !self.outbox.has_reviewed() {
             self.full_disk = FullDisk::default();
         }
-        let (mut urgent, mut failed_creations) = (Vec::new(), Vec::new());
+        let mut urgent = Vec::new();
+        let mut failed_creations = Vec::new();
         self.outbox.review(|action| match self.full_disk.decide(action) {
             Verdict::Wait(action) => Some(action),
             Verdict::Now(action) => {

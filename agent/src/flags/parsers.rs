@@ -85,13 +85,11 @@ impl Variables {
 
 /// Parses a JSON object of strings. Text that does not begin with `{` is the path of a file.
 pub(super) fn environment_variables(text: &str) -> Result<Variables, String> {
-    let json = match text.trim_start().starts_with('{') {
-        true => text.to_owned(),
-        false => {
-            let path = text.strip_prefix("file://").unwrap_or(text);
-            std::fs::read_to_string(path)
-                .map_err(|error| format!("could not read {path}: {error}"))?
-        }
+    let json = if text.trim_start().starts_with('{') {
+        text.to_owned()
+    } else {
+        let path = text.strip_prefix("file://").unwrap_or(text);
+        std::fs::read_to_string(path).map_err(|error| format!("could not read {path}: {error}"))?
     };
     let object: std::collections::BTreeMap<String, serde_json::Value> =
         serde_json::from_str(&json).map_err(|error| format!("not a JSON object: {error}"))?;

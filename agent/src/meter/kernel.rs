@@ -101,7 +101,8 @@ pub(super) fn fill_mesos_statistics(
 ) {
     if enabled.contains(&Feature::Network) {
         let sum = |select_flows: fn(&Flows) -> [&Flow; 3]| {
-            let (mut bytes, mut packets) = (0_u64, 0_u64);
+            let mut bytes = 0_u64;
+            let mut packets = 0_u64;
             for flow in [&counters.ipv4, &counters.ipv6].into_iter().flat_map(select_flows) {
                 bytes = bytes.saturating_add(flow.bytes);
                 packets = packets.saturating_add(flow.packets);

@@ -35,7 +35,8 @@ impl Supervisor {
     }
 
     async fn run(mut self, state: ObservedState) {
-        let (containers, entry) = (Arc::clone(&self.containers), Arc::clone(&self.entry));
+        let containers = Arc::clone(&self.containers);
+        let entry = Arc::clone(&self.entry);
         let parent_ended = || async {
             match entry.id().parent() {
                 Some(parent) => containers.containerizer.destroy_requested(&parent).await,

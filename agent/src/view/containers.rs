@@ -38,8 +38,8 @@ impl View {
         }
         let executor =
             state.executors.values().find(|executor| executor.container == *container)?;
-        let (info, role) =
-            (&executor.info, Some(executor.role.as_str()).filter(|role| !role.is_empty()));
+        let info = &executor.info;
+        let role = Some(executor.role.as_str()).filter(|role| !role.is_empty());
         let owner = state.owner(
             &executor.framework_id,
             &executor.executor_id,

@@ -395,7 +395,8 @@ mod tests {
         };
         check();
         let ann = caller("ann");
-        let (metered, viewer) = (view.meter_targets(None), view.seen_by(&ann));
+        let metered = view.meter_targets(None);
+        let viewer = view.seen_by(&ann);
         let visible = metered.iter().filter(|target| viewer.sees_container(target));
         assert_eq!(Vec::from_iter(visible.map(|target| target.task.as_str())), ["task-ann"]);
         // Completed tasks and frameworks are hidden too.

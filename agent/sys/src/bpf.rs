@@ -214,7 +214,8 @@ impl BpfMap {
         let mut keys = vec![0u8; capacity * self.key_length];
         let mut values = vec![0u8; capacity * stride];
         // The kernel's opaque cursor: 4 bytes for a hash map, a key for other map types.
-        let (mut cursor, mut next) = ([0u64; 8], [0u64; 8]);
+        let mut cursor = [0u64; 8];
+        let mut next = [0u64; 8];
         if self.key_length > size_of_val(&cursor) {
             return Err(io::Error::from_raw_os_error(libc::EINVAL));
         }

@@ -63,8 +63,8 @@ pub fn set_inheritable_capabilities(set: u64) -> io::Result<()> {
 pub fn keep_capabilities_across_exec(kept: u64) -> io::Result<()> {
     set_inheritable_capabilities(kept)?;
     for number in (0..CAPABILITY_LIMIT).filter(|number| kept >> number & 1 == 1) {
-        let (raise, number) =
-            (libc::PR_CAP_AMBIENT_RAISE as libc::c_ulong, libc::c_ulong::from(number));
+        let raise = libc::PR_CAP_AMBIENT_RAISE as libc::c_ulong;
+        let number = libc::c_ulong::from(number);
         let unused: libc::c_ulong = 0;
         // SAFETY: takes no pointers.
         if unsafe { libc::prctl(libc::PR_CAP_AMBIENT, raise, number, unused, unused) } == -1 {

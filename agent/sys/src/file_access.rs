@@ -54,7 +54,8 @@ fn switch_to_user(user: FileAccess<'_>) -> io::Result<()> {
     if unsafe { libc::syscall(libc::SYS_setgroups, groups.len(), groups.as_ptr()) } != 0 {
         return Err(io::Error::last_os_error());
     }
-    let (uid, gid) = (Uid::from_raw(uid), Gid::from_raw(gid));
+    let uid = Uid::from_raw(uid);
+    let gid = Gid::from_raw(gid);
     setfsgid(gid);
     setfsuid(uid);
     // `setfsgid` and `setfsuid` report no errors; they only return the previous id. So call them

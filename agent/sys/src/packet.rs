@@ -112,7 +112,8 @@ pub fn receive_packet(socket: BorrowedFd<'_>, buffer: &mut [u8], wait: bool) -> 
     unsafe {
         let mut message = libc::CMSG_FIRSTHDR(&raw const header);
         while !message.is_null() {
-            let (level, kind) = ((*message).cmsg_level, (*message).cmsg_type);
+            let level = (*message).cmsg_level;
+            let kind = (*message).cmsg_type;
             if level == libc::SOL_SOCKET && kind == libc::SCM_RIGHTS {
                 let size = (*message).cmsg_len as usize - libc::CMSG_LEN(0) as usize;
                 let numbers = libc::CMSG_DATA(message).cast::<RawFd>();

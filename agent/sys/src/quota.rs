@@ -124,7 +124,8 @@ pub fn set_project_id(file: impl AsFd, id: u32, inherit: bool) -> io::Result<()>
 }
 
 fn attributes(file: impl AsFd) -> io::Result<FileAttributes> {
-    let (fd, mut attributes) = (file.as_fd().as_raw_fd(), FileAttributes::default());
+    let fd = file.as_fd().as_raw_fd();
+    let mut attributes = FileAttributes::default();
     // SAFETY: the descriptor is open, and the kernel writes one `struct fsxattr`.
     Errno::result(unsafe { libc::ioctl(fd, FS_IOC_FSGETXATTR as _, &raw mut attributes) })?;
     Ok(attributes)
@@ -138,7 +139,8 @@ unsafe fn quotactl<T>(
     id: u32,
     data: &mut T,
 ) -> Result<(), Errno> {
-    let (fd, command) = (file_system.as_fd().as_raw_fd(), command << 8 | PRJQUOTA);
+    let fd = file_system.as_fd().as_raw_fd();
+    let command = command << 8 | PRJQUOTA;
     // SAFETY: the descriptor is open, and the kernel accesses only one `T`, as the caller
     // guarantees.
     let result =

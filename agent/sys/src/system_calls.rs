@@ -11,7 +11,8 @@ pub fn filter_system_calls(program: &[u8]) -> io::Result<()> {
     let instruction = |bytes: &[u8]| {
         let [code0, code1, jt, jf, k0, k1, k2, k3] =
             *<&[u8; INSTRUCTION_BYTES]>::try_from(bytes).ok()?;
-        let (code, k) = (u16::from_ne_bytes([code0, code1]), u32::from_ne_bytes([k0, k1, k2, k3]));
+        let code = u16::from_ne_bytes([code0, code1]);
+        let k = u32::from_ne_bytes([k0, k1, k2, k3]);
         Some(libc::sock_filter { code, jt, jf, k })
     };
     let instructions =

@@ -57,7 +57,8 @@ impl Fixture {
     /// Calls the allocator until it has no pending work, and returns the offers and the time spent.
     /// Advances the virtual clock to each allocator timeout instead of waiting for it.
     pub fn cycle(&mut self) -> (Vec<Allocation>, Duration) {
-        let (mut all_offers, mut time) = (Vec::new(), Duration::ZERO);
+        let mut all_offers = Vec::new();
+        let mut time = Duration::ZERO;
         loop {
             let due =
                 self.allocator.poll_timeout().filter(|due| *due < self.now.mono_ns + HORIZON_NS);

@@ -24,7 +24,8 @@ const EVENTS: usize = 400;
 pub fn draw() -> Result<()> {
     let mut lines = Vec::new();
     for dimension in ["agents", "frameworks", "roles"] {
-        let (mut cycles, mut events) = (Vec::new(), Vec::new());
+        let mut cycles = Vec::new();
+        let mut events = Vec::new();
         for size in SIZES {
             let (cycle, event) = measure(match dimension {
                 "agents" => [size, FRAMEWORKS, 1],

@@ -88,7 +88,10 @@ fn simulate_sharing(lines: &mut [Line]) -> Result<Outcome> {
     let core = Resources::parse("cpus:1;mem:1024", "*")?;
     let mut queues: [Queue; 4] = Default::default();
     let mut tasks_by_end_time = BTreeMap::<u64, Vec<(usize, Allocation)>>::new();
-    let (mut running, mut used, mut waited, mut started) = ([0usize; 4], 0u64, 0u64, 0u64);
+    let mut running = [0usize; 4];
+    let mut used = 0u64;
+    let mut waited = 0u64;
+    let mut started = 0u64;
     for second in 0..SECONDS {
         fixture.advance(Duration::from_secs(1));
         for (framework, task) in tasks_by_end_time.remove(&second).unwrap_or_default() {
@@ -113,7 +116,8 @@ fn simulate_sharing(lines: &mut [Line]) -> Result<Outcome> {
                 let framework =
                     framework.context("the allocator made an offer to an unknown framework")?;
                 let task_resources = core.allocate(offer.role.clone());
-                let (mut rest, workload) = (offer.resources.clone(), &WORKLOADS[framework]);
+                let mut rest = offer.resources.clone();
+                let workload = &WORKLOADS[framework];
                 while let Some(remaining) = rest.checked_sub(&task_resources)
                     && let Some(arrival) = queues[framework].waiting.pop_front()
                 {
@@ -142,9 +146,12 @@ fn simulate_sharing(lines: &mut [Line]) -> Result<Outcome> {
 
 /// Simulates static partitioning, with a quarter of the cluster per framework.
 fn simulate_partitioning() -> Outcome {
-    let (mut used, mut waited, mut started) = (0, 0, 0);
+    let mut used = 0;
+    let mut waited = 0;
+    let mut started = 0;
     for workload in &WORKLOADS {
-        let (mut queue, mut running) = (Queue::default(), 0);
+        let mut queue = Queue::default();
+        let mut running = 0;
         let mut tasks_by_end_time = BTreeMap::<u64, usize>::new();
         for second in 0..SECONDS {
             running -= tasks_by_end_time.remove(&second).unwrap_or_default();

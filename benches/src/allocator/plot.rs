@@ -29,7 +29,8 @@ pub fn docs_path(name: &str) -> PathBuf {
 
 /// Draws a plot with logarithmic axes and a marker at each point.
 pub fn log_log(file: &str, title: &str, labels: (&str, &str), lines: &[Line]) -> Result<()> {
-    let (x, y) = (span(lines, |point| point.0), span(lines, |point| point.1));
+    let x = span(lines, |point| point.0);
+    let y = span(lines, |point| point.1);
     draw(
         file,
         title,
@@ -43,7 +44,8 @@ pub fn log_log(file: &str, title: &str, labels: (&str, &str), lines: &[Line]) ->
 
 /// Draws a plot with linear axes that start at zero.
 pub fn linear(file: &str, title: &str, labels: (&str, &str), lines: &[Line]) -> Result<()> {
-    let (x, y) = (span(lines, |point| point.0), span(lines, |point| point.1));
+    let x = span(lines, |point| point.0);
+    let y = span(lines, |point| point.1);
     draw(file, title, labels, lines, 0.0..x.1, 0.0..y.1 * 1.05, false)
 }
 

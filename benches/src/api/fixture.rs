@@ -50,7 +50,8 @@ impl Fixture {
 
     /// Starts the simulated agents and waits until all are registered.
     pub fn start_agents(&mut self, agents: u32, resources: &str) -> Result<()> {
-        let (master, directory) = (self.cluster.address(), self.cluster.directory());
+        let master = self.cluster.address();
+        let directory = self.cluster.directory();
         let options = SimulatorOptions { agents, resources, niceness: 0, flags: &self.agent_flags };
         self.simulators = Some(Simulators::start(master, &options, directory)?);
         Ok(())

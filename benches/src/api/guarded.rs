@@ -36,7 +36,8 @@ pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
         agent_flags: keys.agent_flags(),
         ..Options::default()
     };
-    let (unsecured, secured) = (start(unsecured)?, start(secured)?);
+    let unsecured = start(unsecured)?;
+    let secured = start(secured)?;
     let result = compare(&unsecured, &secured, keys.identity()?, size).await;
     result.with_context(|| format!("logs: {}{}", unsecured.logs(), secured.logs()))
 }

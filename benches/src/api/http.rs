@@ -66,7 +66,8 @@ fn exchange(address: &str, request: &str, mut on_body: impl FnMut(&[u8])) -> Res
     stream.set_read_timeout(Some(TIMEOUT)).context("cannot set a timeout")?;
     stream.write_all(request.as_bytes()).context("cannot send the call")?;
     let mut buffer = vec![0; BUFFER_BYTES];
-    let (mut head, mut first_byte) = (Vec::new(), Duration::ZERO);
+    let mut head = Vec::new();
+    let mut first_byte = Duration::ZERO;
     let mut bytes = 0;
     loop {
         let length = stream.read(&mut buffer).context("cannot read the response")?;
@@ -168,7 +169,8 @@ mod tests {
     fn decodes_chunks_at_any_split() {
         let wire = b"3\r\nabc\r\nA\r\n0123456789\r\n0\r\n\r\n";
         for split_size in 1..wire.len() {
-            let (mut chunks, mut content) = (Chunks::default(), Vec::new());
+            let mut chunks = Chunks::default();
+            let mut content = Vec::new();
             for piece in wire.chunks(split_size) {
                 chunks.decode(piece, &mut content).unwrap();
             }

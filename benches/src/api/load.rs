@@ -279,7 +279,8 @@ impl Worker {
             return self.pending_launches.add_permits(1);
         };
         let mut capacity = OfferCapacity::of(&offer);
-        let (mut task_infos, mut ids) = (Vec::new(), Vec::new());
+        let mut task_infos = Vec::new();
+        let mut ids = Vec::new();
         let mut permits = 1;
         while permits > 0 {
             let (task, run_time) = self.next_task(task_infos.len());

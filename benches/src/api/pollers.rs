@@ -46,7 +46,8 @@ async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measuremen
     ] {
         eprintln!("  {} pollers, {description}", size.pollers);
         let conditions = Conditions::now()?;
-        let (mut with_pollers, mut without_pollers) = (Vec::new(), Vec::new());
+        let mut with_pollers = Vec::new();
+        let mut without_pollers = Vec::new();
         let mut polls = 0;
         for _ in 0..size.rounds {
             without_pollers.push(run_batch(&mut load, size.tasks).await?.as_secs_f64());
@@ -99,10 +100,12 @@ struct Pollers {
 
 impl Pollers {
     fn start(address: &str, count: usize, pause: Duration) -> Pollers {
-        let (stop, polls) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
+        let stop = Arc::new(AtomicBool::new(false));
+        let polls = Arc::new(AtomicU64::new(0));
         let threads = (0..count).map(|number| {
-            let (stop, polls, address) =
-                (Arc::clone(&stop), Arc::clone(&polls), address.to_owned());
+            let stop = Arc::clone(&stop);
+            let polls = Arc::clone(&polls);
+            let address = address.to_owned();
             // Stagger the pollers, like independent clients.
             let phase =
                 pause * u32::try_from(number).unwrap_or(0) / u32::try_from(count).unwrap_or(1);

@@ -46,7 +46,8 @@ pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
 
 async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
     let mut load = populate(fixture, size).await?;
-    let (master, simulators) = (fixture.master_pid()?, fixture.simulators_pid()?);
+    let master = fixture.master_pid()?;
+    let simulators = fixture.simulators_pid()?;
     let idle_memory = [counters::resident_kib(master)?, counters::resident_kib(simulators)?];
     let light_load = measure_light_load(&mut load, master, size).await?;
     eprintln!("  {} launches/s", size.launches_per_second);
@@ -60,7 +61,8 @@ async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measuremen
     let mut new_frameworks = JoinSet::new();
     let time = Duration::from_secs(size.seconds.into());
     for number in 0..NEW_FRAMEWORKS {
-        let (address, wait) = (fixture.address().to_owned(), time / NEW_FRAMEWORKS / 2 * number);
+        let address = fixture.address().to_owned();
+        let wait = time / NEW_FRAMEWORKS / 2 * number;
         new_frameworks.spawn(run_new_framework(
             address,
             wait,
@@ -82,7 +84,8 @@ async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measuremen
     while let Some(joined) = new_frameworks.join_next().await {
         new_framework_times.push(joined.context("a new framework ended early")??);
     }
-    let (running, overhead) = (times(recorded.to_running), times(recorded.overhead));
+    let running = times(recorded.to_running);
+    let overhead = times(recorded.overhead);
     if running.len() == 0 || overhead.len() == 0 {
         bail!(
             "no task started or ended during the measurement; counts before: {before:?}, \
@@ -250,7 +253,8 @@ async fn measure_light_load(load: &mut Load, master_pid: i32, size: &Size) -> Re
     eprintln!("  {rate} launches/s");
     load.request_at_rate(rate, Duration::from_secs(size.warm_up_s.into())).await?;
     load.start_recording();
-    let (begin, before) = (Instant::now(), load.counts().started);
+    let begin = Instant::now();
+    let before = load.counts().started;
     let cpu_before = counters::cpu_seconds(master_pid, false)?;
     load.request_at_rate(rate, Duration::from_secs(size.seconds.into()) / 2).await?;
     let cpu_used = counters::cpu_seconds(master_pid, false)? - cpu_before;

@@ -47,13 +47,15 @@ async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measuremen
     eprintln!("  {tasks} tasks");
     load.request_tasks(usize::try_from(tasks)?);
     load.wait_until("all tasks to run", |counts| counts.started >= tasks).await?;
-    let (master, simulators) = (fixture.master_pid()?, fixture.simulators_pid()?);
+    let master = fixture.master_pid()?;
+    let simulators = fixture.simulators_pid()?;
     // Measure memory before requesting the state, because building the responses grows the master's
     // heap.
     let memory = [counters::resident_kib(master)?, counters::resident_kib(simulators)?];
     eprintln!("  reads");
     let address = fixture.address().to_owned();
-    let (agents, reads) = (size.agents as usize, size.reads);
+    let agents = size.agents as usize;
+    let reads = size.reads;
     let read = move || -> Result<Vec<Measurement>> {
         check_state(&address, agents, usize::try_from(tasks)?)?;
         let conditions = Conditions::now()?;
@@ -135,7 +137,8 @@ fn path_row(
 
 /// Verifies that the response contains all agents and tasks.
 fn check_state(address: &str, agents: usize, tasks: usize) -> Result<()> {
-    let (mut chunks, mut body) = (http::Chunks::default(), Vec::new());
+    let mut chunks = http::Chunks::default();
+    let mut body = Vec::new();
     let mut framed = Vec::new();
     http::read(address, CALL, Encoding::Protobuf, |piece| framed.extend_from_slice(piece))?;
     // The body may or may not use chunked encoding. Try to decode it as it is, and remove the chunk
@@ -172,7 +175,8 @@ impl StateReads<'_> {
         // Warm up the master's caches and the CPU caches.
         let warm_up = http::read(address, CALL, encoding, |_| {})?;
         http::loopback_baseline(warm_up.bytes)?;
-        let (mut total_times, mut first_byte_times) = (Vec::new(), Vec::new());
+        let mut total_times = Vec::new();
+        let mut first_byte_times = Vec::new();
         let mut baseline_ms = Vec::new();
         let before = counters::cpu_nanoseconds(master)?;
         for _ in 0..reads {

@@ -87,13 +87,14 @@ async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measuremen
     eprintln!("  {} updates/s", per_second * UPDATES_PER_TASK);
     load.request_at_rate(per_second, WARM_UP).await?;
     let conditions = Conditions::now()?;
-    let (before, cpu_before) =
-        (load.counts(), counters::cpu_seconds(fixture.master_pid()?, false)?);
+    let before = load.counts();
+    let cpu_before = counters::cpu_seconds(fixture.master_pid()?, false)?;
     statistics.recording.store(true, Ordering::Relaxed);
     load.request_at_rate(per_second, Duration::from_secs(size.seconds.into())).await?;
     statistics.recording.store(false, Ordering::Relaxed);
     let cpu_seconds = counters::cpu_seconds(fixture.master_pid()?, false)? - cpu_before;
-    let (after, seconds) = (load.counts(), f64::from(size.seconds));
+    let after = load.counts();
+    let seconds = f64::from(size.seconds);
     if let Some(joined) = watcher_tasks.try_join_next() {
         joined.context("an event subscriber ended early")??;
         bail!("the stream of an event subscriber ended early");
@@ -141,7 +142,8 @@ async fn watch_events(
     let request = http::request(&address, CALL, Encoding::Protobuf, false);
     stream.write_all(request.as_bytes()).await.context("cannot subscribe to the event stream")?;
     let mut buffer = vec![0; 64 * 1024];
-    let (mut head, mut in_body) = (Vec::new(), false);
+    let mut head = Vec::new();
+    let mut in_body = false;
     let mut records = Records::default();
     let mut subscribed = Some(subscribed);
     loop {
@@ -202,7 +204,8 @@ struct Records {
 impl Records {
     fn decode(&mut self, piece: &[u8]) -> Result<Vec<Vec<u8>>> {
         self.chunks.decode(piece, &mut self.content)?;
-        let (mut records, mut offset) = (Vec::new(), 0);
+        let mut records = Vec::new();
+        let mut offset = 0;
         while let Some(rest) = self.content.get(offset..)
             && let Some(end) = rest.iter().position(|byte| *byte == b'\n')
         {

@@ -14,9 +14,11 @@ const COMMAND: [&str; 2] = ["sleep", "3600"];
 
 /// Runs `apps/start`. Each measurement gets a new cluster.
 pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
-    let (count, rounds) = (sizes.concurrent_tasks, if sizes.quick { 1 } else { 3 });
+    let count = sizes.concurrent_tasks;
+    let rounds = if sizes.quick { 1 } else { 3 };
     let conditions = Conditions::now()?;
-    let (mut app_ms, mut bare_ms) = (Vec::new(), Vec::new());
+    let mut app_ms = Vec::new();
+    let mut bare_ms = Vec::new();
     for _ in 0..rounds {
         app_ms.push(start_app(count)?);
         bare_ms.push(start_tasks(count)?);

@@ -30,9 +30,11 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let prefix = rivals::install()?.join("nomad");
     let conditions = Conditions::now()?;
     let (ours, theirs) = network::isolated(|| {
-        let (mut ours, mut theirs) = (Service::new(count)?, Service::new(count)?);
+        let mut ours = Service::new(count)?;
+        let mut theirs = Service::new(count)?;
         let cluster = Cluster::start(launch::options())?;
-        let (mut deployer, nomad) = (Deployer::start(&cluster)?, Nomad::start(&prefix)?);
+        let mut deployer = Deployer::start(&cluster)?;
+        let nomad = Nomad::start(&prefix)?;
         // One update is enough: it has `count` equal steps, and takes Nomad more than half a
         // minute.
         for version in 0..=1 {

@@ -91,7 +91,8 @@ pub fn serve(name: &str) -> Result<()> {
 
 /// Returns a workload function. Each call sends and receives one UDP datagram over loopback.
 fn datagrams() -> Result<Box<dyn FnMut() -> Result<()>>> {
-    let (sender, receiver) = (UdpSocket::bind("127.0.0.1:0")?, UdpSocket::bind("127.0.0.1:0")?);
+    let sender = UdpSocket::bind("127.0.0.1:0")?;
+    let receiver = UdpSocket::bind("127.0.0.1:0")?;
     sender.connect(receiver.local_addr()?)?;
     let mut buffer = [0; PAYLOAD.len()];
     Ok(Box::new(move || {

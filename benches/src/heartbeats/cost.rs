@@ -40,7 +40,8 @@ pub fn launches(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()
     let measure = |agent_flags| {
         with_master(agent_flags, |fixture| Runtime::new()?.block_on(launch_tasks(fixture, sizes)))
     };
-    let (mut with, mut without) = (Vec::new(), Vec::new());
+    let mut with = Vec::new();
+    let mut without = Vec::new();
     let mut suspicions = 0.0;
     let rounds = if sizes.quick { 1 } else { LAUNCH_ROUNDS };
     for _ in 0..rounds {
@@ -121,7 +122,8 @@ async fn launch_tasks(fixture: &mut Fixture, sizes: &Sizes) -> Result<Sample> {
     fixture.start_agents(size.agents, RESOURCES)?;
     run_batch(&mut load, BATCH).await?;
 
-    let (mut tasks, mut elapsed) = (0, Duration::ZERO);
+    let mut tasks = 0;
+    let mut elapsed = Duration::ZERO;
     while elapsed < Duration::from_secs(sizes.seconds.into()) {
         elapsed += run_batch(&mut load, BATCH).await?;
         tasks += BATCH;

@@ -14,8 +14,10 @@ const FILE_BYTES_MAX: u64 = 4 << 20;
 
 /// Pushes an image with `megabytes` of files in `layers` layers, and returns its full name.
 pub(super) fn push(registry: &Registry, megabytes: u64, layers: u64) -> Result<String> {
-    let (image, work) = (registry.local_reference("large"), tempfile::tempdir()?);
-    let (list, archive) = (work.path().join("list"), work.path().join("layer.tar"));
+    let image = registry.local_reference("large");
+    let work = tempfile::tempdir()?;
+    let list = work.path().join("list");
+    let archive = work.path().join("layer.tar");
     run(Command::new("umoci").args(["new", "--image", &image]))?;
     let mut files = Vec::new();
     for directory in ["/usr/bin", "/usr/include", "/usr/lib", "/usr/share"] {
@@ -23,7 +25,8 @@ pub(super) fn push(registry: &Registry, megabytes: u64, layers: u64) -> Result<S
     }
     let mut files = files.into_iter();
     for _ in 0..layers {
-        let (mut names, mut bytes) = (Vec::new(), 0);
+        let mut names = Vec::new();
+        let mut bytes = 0;
         while bytes < (megabytes << 20) / layers {
             let (path, size) =
                 files.next().context("/usr has too few files to fill the test image")?;

@@ -28,7 +28,8 @@ pub fn run(other: &Path, sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> 
         super::runtime()?.block_on(measure_alternately(&clusters, sizes))?;
     for (this_rounds, other_rounds) in this_build.into_iter().zip(other_build) {
         let values = |rounds: &[Measurement]| Vec::from_iter(rounds.iter().map(|row| row.value));
-        let (this_values, other_values) = (values(&this_rounds), values(&other_rounds));
+        let this_values = values(&this_rounds);
+        let other_values = values(&other_rounds);
         let first = this_rounds.into_iter().next().context("no round was measured")?;
         report(Measurement {
             value: median(&this_values),

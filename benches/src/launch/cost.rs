@@ -41,19 +41,19 @@ pub(super) async fn measure(
     let switches = || -> Result<u64> {
         [master, agent, launcher, zygote].into_iter().map(counters::context_switches).sum()
     };
-    let (times_before, switches_before) = (times()?, switches()?);
+    let times_before = times()?;
+    let switches_before = switches()?;
     let bytes_before = counters::loopback_bytes()?;
     driver.run_batch(&["true"], tasks).await?;
-    let (times_after, switches_after) = (times()?, switches()?);
+    let times_after = times()?;
+    let switches_after = switches()?;
     let bytes = counters::loopback_bytes()? - bytes_before;
     let cpu_ms = [0, 1, 2].map(|index| (times_after[index] - times_before[index]) * 1e3);
 
     let tracefs = Tracefs::mount()?;
-    let (calls_master, calls_agent, calls_launcher) = (
-        tracefs.count(CALLS, &[master], false)?,
-        tracefs.count(CALLS, &[agent], true)?,
-        tracefs.count(CALLS, &[launcher, zygote], true)?,
-    );
+    let calls_master = tracefs.count(CALLS, &[master], false)?;
+    let calls_agent = tracefs.count(CALLS, &[agent], true)?;
+    let calls_launcher = tracefs.count(CALLS, &[launcher, zygote], true)?;
     driver.run_batch(&["true"], tasks).await?;
     let calls = [calls_master.events()?, calls_agent.events()?, calls_launcher.events()?];
 

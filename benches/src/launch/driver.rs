@@ -29,7 +29,8 @@ impl Driver {
 
     pub async fn subscribe(scheduler: Scheduler) -> Result<Driver> {
         let (calls, events) = scheduler.start().await.context("cannot subscribe the framework")?;
-        let (offers, launch_calls) = (VecDeque::new(), JoinSet::new());
+        let offers = VecDeque::new();
+        let launch_calls = JoinSet::new();
         Ok(Driver { calls, events, offers, launch_calls, tasks: 0 })
     }
 
@@ -109,7 +110,8 @@ impl Driver {
 
     /// Like [`start_many`](Self::start_many), for the given tasks.
     pub async fn start_tasks(&mut self, mut waiting: VecDeque<Task>) -> Result<Vec<TaskStatus>> {
-        let (count, mut running) = (waiting.len(), Vec::new());
+        let count = waiting.len();
+        let mut running = Vec::new();
         while running.len() < count {
             self.launch_waiting(&mut waiting)?;
             let Some(status) = self.next().await? else { continue };

@@ -18,7 +18,8 @@ pub(super) async fn measure(
     sizes: &Sizes,
 ) -> Result<Vec<Measurement>> {
     let conditions = Conditions::now()?;
-    let (mut agent_ms, mut baseline_ms) = (Vec::new(), Vec::new());
+    let mut agent_ms = Vec::new();
+    let mut baseline_ms = Vec::new();
     let mut container = BaselineProcess::start("container")?;
     for _ in 0..sizes.rounds {
         let round = container.rounds(1)?;

@@ -86,7 +86,9 @@ async fn exit_latency(
     sizes: &Sizes,
 ) -> Result<Vec<Measurement>> {
     let conditions = Conditions::now()?;
-    let (mut times, mut mezzo_ms, mut baseline_ms) = (Times::default(), Vec::new(), Vec::new());
+    let mut times = Times::default();
+    let mut mezzo_ms = Vec::new();
+    let mut baseline_ms = Vec::new();
     for _ in 0..sizes.rounds {
         baseline_ms.push(time_plain_kill()?.as_secs_f64() * 1e3);
         let task = driver.task(&FOREVER);
@@ -154,9 +156,11 @@ async fn idle(cluster: &Cluster, sizes: &Sizes) -> Result<Measurement> {
     };
     // Wait for the last task's cleanup to finish and for idle threads to exit.
     tokio::time::sleep(Duration::from_secs(2)).await;
-    let (begin, before) = (Instant::now(), cpu_times()?);
+    let begin = Instant::now();
+    let before = cpu_times()?;
     tokio::time::sleep(Duration::from_secs(sizes.seconds.into())).await;
-    let (after, elapsed_ns) = (cpu_times()?, begin.elapsed().as_nanos() as f64);
+    let after = cpu_times()?;
+    let elapsed_ns = begin.elapsed().as_nanos() as f64;
     let percent = [0, 1, 2]
         .map(|index| after[index].saturating_sub(before[index]) as f64 / elapsed_ns * 100.0);
     Ok(Measurement {
@@ -176,7 +180,8 @@ async fn idle(cluster: &Cluster, sizes: &Sizes) -> Result<Measurement> {
 /// Measures how long the agent takes to recover all tasks after `kill -9`.
 fn recovery(cluster: &mut Cluster, sizes: &Sizes) -> Result<Measurement> {
     let conditions = Conditions::now()?;
-    let (mut total_ms, mut reported_ms) = (Vec::new(), Vec::new());
+    let mut total_ms = Vec::new();
+    let mut reported_ms = Vec::new();
     for _ in 0..sizes.recoveries {
         cluster.kill_agent()?;
         cluster.start_agent()?;

@@ -112,9 +112,11 @@ impl Driver {
         let mut ticks =
             interval(Duration::from_secs(1) * u32::try_from(tasks_per_tick)? / per_second);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
-        let (mut waiting, mut created_at) = (VecDeque::new(), HashMap::new());
+        let mut waiting = VecDeque::new();
+        let mut created_at = HashMap::new();
         let mut running = Times::default();
-        let (mut started, mut ended) = (0, 0);
+        let mut started = 0;
+        let mut ended = 0;
         while ended < count {
             tokio::select! {
                 // `tick` is cancel-safe: no tick is lost if the other branch completes first.

@@ -10,10 +10,12 @@ use crate::result::{Baseline, Goal, Measurement, median};
 
 pub(super) async fn measure(driver: &mut Driver, sizes: &Sizes) -> Result<Vec<Measurement>> {
     let conditions = Conditions::now()?;
-    let (mut mezzo_rates, mut spawn_rates, mut container_rates, mut crun_rates) =
-        (vec![], vec![], vec![], vec![]);
-    let (mut spawn, mut container) =
-        (BaselineProcess::start("spawn")?, BaselineProcess::start("container")?);
+    let mut mezzo_rates = vec![];
+    let mut spawn_rates = vec![];
+    let mut container_rates = vec![];
+    let mut crun_rates = vec![];
+    let mut spawn = BaselineProcess::start("spawn")?;
+    let mut container = BaselineProcess::start("container")?;
     let mut crun = Crun::start()?;
     for _ in 0..sizes.batches {
         let rounds = spawn.rounds(sizes.batch)?;

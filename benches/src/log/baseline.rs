@@ -24,7 +24,8 @@ impl BaselineLog {
     /// # Errors
     /// There is no C compiler, or the program does not start.
     pub fn start(dir: &Path, bytes: usize) -> Result<BaselineLog> {
-        let (source, program) = (dir.join("baseline.c"), dir.join("baseline"));
+        let source = dir.join("baseline.c");
+        let program = dir.join("baseline");
         std::fs::write(&source, SOURCE).context("cannot write the baseline's source")?;
         let compiled = Command::new("cc").arg("-O2").arg("-o").args([&program, &source]).status();
         if !compiled.context("cannot start the C compiler")?.success() {

@@ -115,7 +115,8 @@ fn start_run(line: &str, log: &Log, current_run: &CurrentRun) -> Result<()> {
     let numbers: Vec<usize> = words.map(str::parse).collect::<Result<_, _>>()?;
     let (mut entries, window, ms): (Entries, _, _) = match (kind, numbers.as_slice()) {
         ("one", &[remaining, bytes]) => {
-            let (payload, started_at) = (vec![7; bytes], Instant::now());
+            let payload = vec![7; bytes];
+            let started_at = Instant::now();
             let run = Run::Sequential {
                 remaining,
                 payload: payload.clone(),
@@ -140,7 +141,8 @@ fn start_run(line: &str, log: &Log, current_run: &CurrentRun) -> Result<()> {
     for _ in 0..window {
         propose(log, entries()?);
     }
-    let (time, in_flight) = (Duration::from_millis(ms as u64), window as u64);
+    let time = Duration::from_millis(ms as u64);
+    let in_flight = window as u64;
     *current_run = Some(Run::Windowed { entries, started_at, time, in_flight, committed: 0 });
     Ok(())
 }

@@ -40,7 +40,8 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
 fn measure(sizes: &Sizes) -> Result<[Measurement; 3]> {
     let resources = "cpus:4000;mem:4000000;disk:4000000;ports:[31000-32000]".to_owned();
     let cluster = Cluster::start(Options { resources, ..Options::default() })?;
-    let (registry, podman) = (Registry::start()?, Podman::new()?);
+    let registry = Registry::start()?;
+    let podman = Podman::new()?;
     let image = registry.push_busybox("busybox", "", &[])?;
     run_command(podman.command().args(["pull", "--quiet", "--tls-verify=false", &image]))?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
@@ -66,7 +67,9 @@ impl Bench {
     async fn rates(&mut self, sizes: &Sizes) -> Result<[Measurement; 2]> {
         let publish = |task: Task| task.publish(Port::tcp(80)).publish(Port::tcp(443));
         let conditions = Conditions::now()?;
-        let (mut bridge, mut host, mut podman) = (Vec::new(), Vec::new(), Vec::new());
+        let mut bridge = Vec::new();
+        let mut host = Vec::new();
+        let mut podman = Vec::new();
         for _ in 0..sizes.starts {
             host.push(self.mezzo_rate(sizes.batch, |task| task.ports(2)).await?);
             bridge.push(self.mezzo_rate(sizes.batch, publish).await?);
@@ -116,7 +119,8 @@ impl Bench {
         self.driver.start(&task).await?;
         run_command(&mut self.container(&["--detach", &format!("-p={PODMAN_PORT}:80")], &SERVER))?;
         let conditions = Conditions::now()?;
-        let (mut mezzo, mut podman) = (Vec::new(), Vec::new());
+        let mut mezzo = Vec::new();
+        let mut podman = Vec::new();
         for _ in 0..sizes.batches {
             mezzo.push(download_gbit_per_second(MEZZO_PORT)?);
             podman.push(download_gbit_per_second(PODMAN_PORT)?);
@@ -150,7 +154,9 @@ impl Bench {
 fn download_gbit_per_second(port: u16) -> Result<f64> {
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))
         .with_context(|| format!("cannot connect to port {port}"))?;
-    let (mut buffer, mut bytes, begin) = (vec![0; 1 << 20], 0, Instant::now());
+    let mut buffer = vec![0; 1 << 20];
+    let mut bytes = 0;
+    let begin = Instant::now();
     while begin.elapsed() < DOWNLOAD_TIME {
         stream.read_exact(&mut buffer).context("the download failed")?;
         bytes += buffer.len();

@@ -29,7 +29,9 @@ pub(super) fn measure(rounds: usize, report: &mut dyn FnMut(Measurement)) -> Res
     for (name, plugin) in
         [("plugins/policy-hanging", Plugin::Hanging), ("plugins/policy-changing", Plugin::Changing)]
     {
-        let (mut with, mut without, mut samples) = (cluster()?, cluster()?, Samples::default());
+        let mut with = cluster()?;
+        let mut without = cluster()?;
+        let mut samples = Samples::default();
         with.allocator.set_policy(with.now(), policy(0)?);
         for _ in 0..rounds {
             samples.with.push(microseconds_per_offer(&mut with, plugin)?);
@@ -59,7 +61,8 @@ fn policy(second: usize) -> Result<Policy> {
 /// The operator's weights equal those of the first policy, so that all clusters do the same sorting
 /// work.
 fn cluster() -> Result<Fixture> {
-    let (mut fixture, machine) = (Fixture::new(ROLES, role), machine()?);
+    let mut fixture = Fixture::new(ROLES, role);
+    let machine = machine()?;
     fixture.add_agents(AGENTS, |_| machine.clone());
     for (role, weight) in weights(0) {
         fixture.allocator.set_weight(fixture.now(), &role, weight);

@@ -99,7 +99,8 @@ fn capacity_after(
 }
 
 fn lose_one(site: &Site, phase: Phase) -> Result<Times> {
-    let (lost, survivor) = (site.agents[0], site.agents[1]);
+    let lost = site.agents[0];
+    let survivor = site.agents[1];
     let Workload { probe, visitors } = Workload::start(site, &site.masters, phase)?;
     // Fill the agent's cache, as the app's clients would.
     resolve_app(site.machine(survivor))?;
@@ -113,7 +114,9 @@ fn lose_one(site: &Site, phase: Phase) -> Result<Times> {
         ];
         observers.map(|observer| observer.join().unwrap_or_else(|panic| resume_unwind(panic)))
     });
-    let (replacement, suspect, dns) = (replacement?, suspect?, dns?);
+    let replacement = replacement?;
+    let suspect = suspect?;
+    let dns = dns?;
     let capacity = outage.until_capacity(&visitors)?;
     visitors.check_no_failure()?;
     let routers = outage.last_slow_request(&visitors);

@@ -93,7 +93,8 @@ impl Events {
             if let Some(record) = self.records.next_record().context("invalid RecordIO")? {
                 return serde_json::from_slice(&record).context("an event is not valid JSON");
             }
-            let (mut buffer, mut content) = ([0; 8192], Vec::new());
+            let mut buffer = [0; 8192];
+            let mut content = Vec::new();
             let length = self.response.read(&mut buffer).context("cannot read an event")?;
             ensure!(length > 0, "the subscription ended");
             self.chunks.decode(&buffer[..length], &mut content)?;

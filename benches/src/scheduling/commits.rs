@@ -21,7 +21,8 @@ fn on_cluster(
     cpus: u32,
     experiment: impl AsyncFnOnce(&Fixture, u32) -> Result<()>,
 ) -> Result<()> {
-    let (mut fixture, agents) = (Fixture::start()?, if sizes.quick { 100 } else { 1000 });
+    let mut fixture = Fixture::start()?;
+    let agents = if sizes.quick { 100 } else { 1000 };
     fixture.start_agents(agents, &format!("cpus:{cpus};mem:{}", cpus * 32))?;
     runtime()?
         .block_on(experiment(&fixture, agents))
@@ -73,7 +74,8 @@ pub fn cost(sizes: &Sizes, report: Report<'_>) -> Result<()> {
         filler.submit(agents, 16.0, FOREVER);
         filler.until_started().await?;
         filler.retire().await?;
-        let (master, tasks) = (fixture.master_pid()?, agents * 10);
+        let master = fixture.master_pid()?;
+        let tasks = agents * 10;
         let run = async |mode| {
             let before = cpu_nanoseconds(master)?;
             let counts =
@@ -82,7 +84,8 @@ pub fn cost(sizes: &Sizes, report: Report<'_>) -> Result<()> {
             let microseconds = (cpu_nanoseconds(master)? - before) as f64 / 1e3 / f64::from(tasks);
             anyhow::Ok((microseconds, counts.iter().map(|counts| counts.conflicts).sum::<u32>()))
         };
-        let (mut times, mut conflicts) = (Vec::new(), Vec::new());
+        let mut times = Vec::new();
+        let mut conflicts = Vec::new();
         for _ in 0..sizes.batches.div_ceil(2) {
             let (time, count) = run(Mode::Commits).await?;
             times.push([time, run(Mode::Offers).await?.0]);
@@ -144,7 +147,8 @@ pub fn gangs(sizes: &Sizes, report: Report<'_>) -> Result<()> {
             }
             client.teardown().await
         };
-        let (gangs, begin) = (if sizes.quick { 2 } else { 10 }, Instant::now());
+        let gangs = if sizes.quick { 2 } else { 10 };
+        let begin = Instant::now();
         tokio::try_join!(run(gangs), run(gangs))?;
         let competing = begin.elapsed().as_secs_f64();
         run(2 * gangs).await?;

@@ -46,14 +46,16 @@ async fn measure(cluster: &mut Cluster, sizes: &Sizes, report: Report<'_>) -> Re
         driver.settle().await?;
         // A new quota starts with a full period's allowance.
         tokio::time::sleep(SAMPLE_TIME / 10).await;
-        let (begin, before) = (Instant::now(), cpu_nanoseconds(pid)?);
+        let begin = Instant::now();
+        let before = cpu_nanoseconds(pid)?;
         tokio::time::sleep(SAMPLE_TIME).await;
         anyhow::Ok((
             latency,
             (cpu_nanoseconds(pid)? - before) as f64 / begin.elapsed().as_nanos() as f64,
         ))
     };
-    let (mut uses, mut latencies) = (Vec::new(), Vec::new());
+    let mut uses = Vec::new();
+    let mut latencies = Vec::new();
     for _ in 0..sizes.batches {
         let (latency, large) = resize(&mut driver, 0.3).await?;
         uses.push([large, resize(&mut driver, 0.1).await?.1]);

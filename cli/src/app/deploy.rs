@@ -241,9 +241,10 @@ async fn start(
     action: &str,
     flags: &DeployFlags,
 ) -> Result<(), Failure> {
-    let started = match flags.dry_run {
-        true => json!({ "deploymentId": null }),
-        false => client.call(method, path, None).await?,
+    let started = if flags.dry_run {
+        json!({ "deploymentId": null })
+    } else {
+        client.call(method, path, None).await?
     };
     show::print(client, &started, &format!("{action}\n"))?;
     finish(

@@ -31,9 +31,10 @@ pub(super) fn read(paths: &[PathBuf]) -> Result<Value, Failure> {
 }
 
 fn documents(path: &Path) -> Result<Vec<Value>, Box<dyn Error>> {
-    let text = match path == Path::new("-") {
-        true => std::io::read_to_string(std::io::stdin())?,
-        false => std::fs::read_to_string(path)?,
+    let text = if path == Path::new("-") {
+        std::io::read_to_string(std::io::stdin())?
+    } else {
+        std::fs::read_to_string(path)?
     };
     // Programs on Windows may start a file with a byte order mark.
     let text = text.trim_start_matches('\u{feff}');

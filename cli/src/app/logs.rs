@@ -28,7 +28,8 @@ pub(super) async fn print(
     }
     let info: Value = client.get("/v2/info").await?;
     let master = client.global.connect().await?;
-    let (all, name) = (master.tasks().await?, id.safe_name());
+    let all = master.tasks().await?;
+    let name = id.safe_name();
     let is_own = |task: &&Task| {
         let app = instance_of(&task.task_id.value).map(|(app, _)| app);
         info["frameworkId"] == task.framework_id.value && app == Some(&name)

@@ -169,7 +169,8 @@ pub(super) async fn watch<T>(
 /// Returns the statuses of those apps that have not been removed.
 async fn statuses(client: &Client, ids: &[PathId]) -> Result<Vec<AppStatus>, RequestError> {
     if ids.len() > SINGLE_READS_MAX {
-        let (ids, all) = (BTreeSet::from_iter(ids), client.statuses(&PathId::root()).await?);
+        let ids = BTreeSet::from_iter(ids);
+        let all = client.statuses(&PathId::root()).await?;
         return Ok(all.into_iter().filter(|status| ids.contains(&status.app.id)).collect());
     }
     let mut statuses = Vec::new();
@@ -197,7 +198,8 @@ fn instance_counts(status: &AppStatus) -> String {
         (old.len(), "old"),
         (count(InstanceState::Stopping), "stopping"),
     ]);
-    let (ready, target) = (count(InstanceState::Ready), status.target as usize);
+    let ready = count(InstanceState::Ready);
+    let target = status.target as usize;
     match status.app.mezzo.min_healthy_time.filter(|time| !time.0.is_zero()) {
         Some(time) if ready == target && old.len() == target && target > 0 => {
             format!(

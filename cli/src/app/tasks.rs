@@ -73,7 +73,8 @@ impl<'a> AppTasks<'a> {
             if !word.starts_with('/')
                 && let Some(other) = find::rival(all, word, &tasks)
             {
-                let (task, framework) = (&other.task_id.value, &other.framework_id.value);
+                let task = &other.task_id.value;
+                let framework = &other.framework_id.value;
                 let message = format!("{word:?} matches both the app {id} and the task {task}");
                 return Err(Failure::new(message)
                     .hint(format!("write {id} for the app, or `{task} --framework {framework}`")));
@@ -154,7 +155,8 @@ impl<'a> AppTasks<'a> {
 
     /// Asks the scheduler for the instances, chooses an instance, and keeps only its tasks.
     async fn keep_one_instance(&mut self) -> Result<Instance, Failure> {
-        let (id, word) = (&self.id, self.word);
+        let id = &self.id;
+        let word = self.word;
         let instances = instances(self.global, id)
             .await
             .map_err(|failure| failure.hint("give a task's id instead, which `mezzo ps` shows"))?;

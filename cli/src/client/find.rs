@@ -145,7 +145,8 @@ pub(crate) async fn task_in_list_or_agents(
     wanted: &str,
     framework: Option<&str>,
 ) -> Result<(Task, Option<get_agents::Agent>), Failure> {
-    let (mut reported, mut agents) = (GetTasks::default(), Vec::new());
+    let mut reported = GetTasks::default();
+    let mut agents = Vec::new();
     if !listed_tasks(tasks, framework).any(|task| owners::matches(task, wanted)) {
         (reported.tasks, agents) =
             search_agents(master, wanted, framework).await.into_iter().unzip();
@@ -170,7 +171,9 @@ async fn search_agents(
     if agents.len() > QUERIED_AGENTS_MAX {
         return Vec::new();
     }
-    let (mut waiting, mut queries, mut found) = (agents.into_iter(), JoinSet::new(), Vec::new());
+    let mut waiting = agents.into_iter();
+    let mut queries = JoinSet::new();
+    let mut found = Vec::new();
     loop {
         for agent in waiting.by_ref().take(CONCURRENT_QUERIES - queries.len()) {
             let master = master.clone();

@@ -133,9 +133,10 @@ impl Row for ImageRow {
 
     fn cells(&self) -> Vec<String> {
         let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
-        let last_used = match self.in_use {
-            true => "in use".to_owned(),
-            false => format!("{} ago", quantity::age(now.saturating_sub(self.last_used) as f64)),
+        let last_used = if self.in_use {
+            "in use".to_owned()
+        } else {
+            format!("{} ago", quantity::age(now.saturating_sub(self.last_used) as f64))
         };
         let digest = short_digest(&self.digest).to_owned();
         vec![self.name.clone(), digest, self.agent.clone(), bytes(self.size_bytes), last_used]

@@ -48,7 +48,8 @@ fn default_name(token: &Token) -> String {
 /// Returns a context with the certificate in `directory`, and with defaults that `grant` allows.
 pub(super) fn context(directory: &Directory, grant: &Grant) -> Context {
     let IdentityFlags { tls_ca, tls_cert, tls_key, .. } = directory.identity_flags();
-    let (role, user) = (grant.roles().first().cloned(), grant.users().first().cloned());
+    let role = grant.roles().first().cloned();
+    let user = grant.users().first().cloned();
     let master = Some(directory.master_flag());
     Context { master, tls_ca, tls_cert, tls_key, role, user, ..Context::default() }
 }

@@ -244,7 +244,8 @@ impl StartFlags {
             start_daemons(config, node, async |daemon| systemd::start(config, daemon)).await?;
             return announce.await;
         }
-        let (mut signals, mut supervisor) = (Signals::listen()?, Supervisor::default());
+        let mut signals = Signals::listen()?;
+        let mut supervisor = Supervisor::default();
         config.use_foreground()?;
         let serve = async {
             start_daemons(config, node, async |daemon| supervisor.start(config, daemon).await)

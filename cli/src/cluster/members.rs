@@ -53,7 +53,8 @@ pub(super) async fn list(global: &Global) -> Result<(), Failure> {
 
 pub(super) async fn remove(global: &Global, name: &str) -> Result<(), Failure> {
     let client = client(global)?;
-    let (members, tokens) = (client.machines().await?, client.tokens().await?);
+    let members = client.machines().await?;
+    let tokens = client.tokens().await?;
     let member_at = |host: &str| members.iter().find(|member| has_name(member, host));
     let host = find::host(&global.connect().await?, name, |host| member_at(host).is_some()).await?;
     let member = host.as_deref().and_then(member_at).ok_or_else(|| {

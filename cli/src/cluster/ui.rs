@@ -64,7 +64,8 @@ struct Issued {
 /// Prints a link. If the link leads to the proxy, serves the page until the user interrupts the
 /// command.
 pub(crate) async fn ui(global: &Global, arguments: UiArguments) -> Result<(), Failure> {
-    let (master, identity) = (global.connect().await?, global.identity()?);
+    let master = global.connect().await?;
+    let identity = global.identity()?;
     let is_encrypted = identity.is_encrypted();
     let masters = Masters::new(&global.master, identity).map_err(|error| Failure::of(&error))?;
     let failure =

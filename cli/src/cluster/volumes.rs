@@ -81,7 +81,8 @@ fn only_volume<'a>(rows: &'a [VolumeRow], name: &str) -> Result<&'a VolumeRow, F
 
 async fn remove(global: &Global, volume: &VolumeRow) -> Result<(), Failure> {
     let VolumeRow { name, role, agent: host, .. } = volume;
-    let (master, agent_id) = (global.connect().await?, AgentId { value: volume.agent_id.clone() });
+    let master = global.connect().await?;
+    let agent_id = AgentId { value: volume.agent_id.clone() };
     if let Some(resource) = volume.resource.clone() {
         master.destroy_volumes(agent_id, [resource]).await?;
         note(&format!("{host}: removing {name}; its space stays reserved for role {role}"));

@@ -156,7 +156,8 @@ pub(crate) async fn run(global: &Global, flags: Flags) -> Result<(), Failure> {
     let mut signals = Signals::listen()?;
     let mut leave = signal(SignalKind::user_defined1())
         .map_err(|error| Failure::from_error("could not handle signals", &error))?;
-    let (heartbeat, shutdown_notifier) = (manager.heartbeat(), manager.clone());
+    let heartbeat = manager.heartbeat();
+    let shutdown_notifier = manager.clone();
     let shutdown = async move {
         // Both arms are cancel-safe; only the first signal counts.
         let request = tokio::select! {

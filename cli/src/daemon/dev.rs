@@ -489,9 +489,10 @@ fn welcome(
         Some(_) => "run `mezzo ui` with the variables below".to_owned(),
         None => format!("http://{master}/ui/"),
     };
-    let server = match is_rootless() {
-        true => "-- sh -c 'exec python3 -m http.server -b 127.0.0.1 $PORT0'",
-        false => "--image nginx -p 80",
+    let server = if is_rootless() {
+        "-- sh -c 'exec python3 -m http.server -b 127.0.0.1 $PORT0'"
+    } else {
+        "--image nginx -p 80"
     };
     let master_variable = (master.port() != 5050).then(|| ("master", master.to_string()));
     let variables = master_variable.into_iter().chain(user.flag_values());

@@ -41,9 +41,10 @@ pub(crate) struct DoctorArguments {
 
 /// Prints the report, and returns the exit code.
 pub(crate) async fn doctor(global: &Global, arguments: DoctorArguments) -> Result<u8, Failure> {
-    let mut findings = match arguments.daemon.is_empty() {
-        true => installed::check(&arguments.config_dir).await,
-        false => check_daemon(arguments.daemon).await?,
+    let mut findings = if arguments.daemon.is_empty() {
+        installed::check(&arguments.config_dir).await
+    } else {
+        check_daemon(arguments.daemon).await?
     };
     if findings.is_empty() {
         note("no daemon is set up on this machine; checking whether it can run an agent");

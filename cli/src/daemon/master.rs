@@ -201,7 +201,8 @@ async fn serve(flags: mezzo_master::Flags, log_level: Option<String>) -> Result<
     }
     let manager = ServiceManager::from_environment().map_err(|error| Failure::of(&error))?;
     let mut signals = Signals::listen()?;
-    let (watchdog, shutdown_notifier) = (manager.clone(), manager.clone());
+    let watchdog = manager.clone();
+    let shutdown_notifier = manager.clone();
     let shutdown = async move {
         signals.stop_requested().await;
         shutdown_notifier.stopping();

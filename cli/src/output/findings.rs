@@ -40,7 +40,8 @@ pub(crate) struct Check(pub(crate) &'static str);
 
 impl Check {
     pub(crate) fn ok(self, message: impl Into<String>) -> Finding {
-        let (check, message) = (self.0.to_owned(), message.into());
+        let check = self.0.to_owned();
+        let message = message.into();
         Finding { daemon: None, check, level: Level::Ok, message, remedy: None }
     }
 

@@ -39,10 +39,7 @@ fn escaped(
     }
     let mut safe = String::with_capacity(text.len());
     for c in text.chars() {
-        match must_escape(c) {
-            true => safe.push_str(&escape(c)),
-            false => safe.push(c),
-        }
+        if must_escape(c) { safe.push_str(&escape(c)) } else { safe.push(c) }
     }
     safe.into()
 }

@@ -72,9 +72,10 @@ pub(crate) fn stdin() -> io::Result<Stdin> {
 
 /// Writes a line of a task's output, which need not be UTF-8.
 pub(crate) fn write_line(mut stream: impl Write + IsTerminal, line: &[u8]) -> io::Result<()> {
-    match stream.is_terminal() {
-        true => stream.write_all(String::from_utf8_lossy(line).as_bytes()),
-        false => stream.write_all(line),
+    if stream.is_terminal() {
+        stream.write_all(String::from_utf8_lossy(line).as_bytes())
+    } else {
+        stream.write_all(line)
     }
 }
 

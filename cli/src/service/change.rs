@@ -57,7 +57,8 @@ impl Change {
 
     /// Sends the request, and reports its result. Returns the latest status.
     pub(super) async fn send(self, client: &Client) -> Result<ServiceStatus, Failure> {
-        let (name, mode) = (&self.target.name.service, &self.target.mode);
+        let name = &self.target.name.service;
+        let mode = &self.target.mode;
         let is_deletion = self.method == Method::DELETE;
         let mut status = self.submit(client).await?;
         if mode.wait {
@@ -109,9 +110,10 @@ async fn wait(
     let has = |status: &ServiceStatus, states: &[PlanState]| {
         status.plans.iter().any(|plan| !ignored.contains(&plan.id) && states.contains(&plan.state))
     };
-    let is_over = |status: &ServiceStatus| match is_deletion {
-        true => status.state != ServiceState::Busy,
-        false => {
+    let is_over = |status: &ServiceStatus| {
+        if is_deletion {
+            status.state != ServiceState::Busy
+        } else {
             status.held
                 || has(status, &[PlanState::Failed])
                 || !has(status, &[PlanState::Waiting, PlanState::Running, PlanState::Paused])

@@ -90,7 +90,8 @@ fn read(directory: &Path) -> Result<Files, Failure> {
     let mut files = Files::new();
     for entry in fs::read_dir(directory).map_err(|error| failure(directory, error))? {
         let entry = entry.map_err(|error| failure(directory, error))?;
-        let (name, path) = (entry.file_name().to_string_lossy().into_owned(), entry.path());
+        let name = entry.file_name().to_string_lossy().into_owned();
+        let path = entry.path();
         if path.is_file() && !name.starts_with('.') {
             files.insert(name, fs::read_to_string(&path).map_err(|error| failure(&path, error))?);
         }

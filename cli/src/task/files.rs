@@ -225,9 +225,10 @@ fn virtual_path(task: &Task, path: &str) -> String {
     let executor = task.executor_id.as_ref().map_or(&task.task_id.value, |id| &id.value);
     let path = path.trim_start_matches("./");
     let sandbox = format!("/frameworks/{framework}/executors/{executor}/runs/latest");
-    match task.in_pod() {
-        true => format!("{sandbox}/tasks/{}/{path}", task.task_id.value),
-        false => format!("{sandbox}/{path}"),
+    if task.in_pod() {
+        format!("{sandbox}/tasks/{}/{path}", task.task_id.value)
+    } else {
+        format!("{sandbox}/{path}")
     }
 }
 
@@ -257,7 +258,8 @@ async fn copy(
     let mut cursor = Cursor::default();
     while let Some(chunk) = reader.next().await? {
         if let Some(gap) = cursor.advance(&chunk).next() {
-            let (path, task) = (request.path, request.task_id.value);
+            let path = request.path;
+            let task = request.task_id.value;
             return Err(Failure::from_error(format!("could not copy all of {path}"), &gap)
                 .hint(format!("`mezzo logs --file {path} {task}` prints the part that exists")));
         }
@@ -324,7 +326,8 @@ mod tests {
     #[test]
     fn copy_does_not_follow_symlink_at_destination() {
         let directory = tempfile::tempdir().expect("a directory");
-        let (to, secret) = (directory.path().join("core.1"), directory.path().join("secret"));
+        let to = directory.path().join("core.1");
+        let secret = directory.path().join("secret");
         std::fs::write(&secret, "secret").expect("written");
         std::os::unix::fs::symlink(&secret, &to).expect("linked");
         let temporaries =

@@ -25,7 +25,8 @@ pub(crate) fn waiting_run<'f>(
     });
     let [run] = Vec::from_iter(runs)[..] else { return None };
     let label = run.labels.as_ref()?.labels.iter().find(|label| label.key == COUNT_LABEL)?;
-    let (id, count) = (run.id.as_ref()?, label.value().parse::<usize>().ok()?);
+    let id = run.id.as_ref()?;
+    let count = label.value().parse::<usize>().ok()?;
     let all = tasks.tasks.iter().chain(&tasks.unreachable_tasks).chain(&tasks.completed_tasks);
     let (launched, foreign): (Vec<&Task>, Vec<&Task>) = all
         .filter(|task| task.name == wanted && is_selected(&task.framework_id))

@@ -53,7 +53,8 @@ pub(crate) async fn kill(global: &Global, arguments: KillArguments) -> Result<()
         return Err(Failure::new(format!("task {} has already ended", task.task_id.value))
             .hint("`mezzo ps` lists the running tasks"));
     }
-    let (task_id, framework_id) = (task.task_id.clone(), task.framework_id.clone());
+    let task_id = task.task_id.clone();
+    let framework_id = task.framework_id.clone();
     let response = master.kill_task(task_id, Some(framework_id), arguments.grace).await?;
     report_outcome(&task.task_id.value, response)
 }

@@ -263,9 +263,10 @@ async fn prefix_lines(
         if !line.ends_with(b"\n") {
             line.push(b'\n');
         }
-        match to_stderr {
-            true => platform::write_line(io::stderr(), &line)?,
-            false => platform::write_line(io::stdout(), &line)?,
+        if to_stderr {
+            platform::write_line(io::stderr(), &line)?
+        } else {
+            platform::write_line(io::stdout(), &line)?
         }
     }
 }
@@ -280,7 +281,8 @@ async fn offset_of_last_lines(
     loop {
         let mut reader =
             agent.read_file(FileRequest { offset: -length, ..request.clone() }).await?;
-        let (mut offset, mut tail) = (None, Vec::new());
+        let mut offset = None;
+        let mut tail = Vec::new();
         while let Some(chunk) = reader.next().await? {
             offset.get_or_insert(chunk.offset);
             tail.extend_from_slice(&chunk.data);

@@ -119,7 +119,8 @@ impl<'a> Lookup<'a> {
         if let Some(app) = self.app(word).await? {
             app.check_running()?;
         }
-        let (id, state) = (&task.task_id.value, task.state().as_str_name());
+        let id = &task.task_id.value;
+        let state = task.state().as_str_name();
         Err(Failure::new(format!("task {id:?} has ended with {state}"))
             .hint(format!("`mezzo logs {id}` and `mezzo fs {id}` show what it left behind")))
     }

@@ -103,7 +103,8 @@ pub(crate) async fn resize(global: &Global, arguments: ResizeArguments) -> Resul
     }
     let mut rows = Vec::new();
     for task in selected {
-        let (id, framework_id) = (&task.task_id.value, Some(task.framework_id.clone()));
+        let id = &task.task_id.value;
+        let framework_id = Some(task.framework_id.clone());
         match resize_task(&master, id, framework_id, arguments.size()).await {
             Ok(row) => rows.push(row),
             Err(error) if rows.is_empty() => return Err(error.into()),

@@ -73,7 +73,8 @@ pub(crate) async fn run(global: &Global, mut arguments: RunArguments) -> Result<
     arguments.network.prepare(global, &role).await?;
     // Install the handlers early, so that Ctrl-C during startup cannot leave a framework behind.
     let interrupts = Interrupts::listen()?;
-    let (user, role) = (arguments.user(global)?, arguments.role(global));
+    let user = arguments.user(global)?;
+    let role = arguments.role(global);
     arguments.network.check_host_ports(global).await?;
     let name = arguments.name();
     let framework = Framework::new(format!("mezzo run {name}"), user)

@@ -58,7 +58,8 @@ fn unreachable_masters_error_names_every_address() {
 
 #[test]
 fn flag_overrides_environment() {
-    let (wanted, other) = (unused_address(), unused_address());
+    let wanted = unused_address();
+    let other = unused_address();
     for arguments in [&["--master", &wanted, "ps"], &["ps", "--master", &wanted]] {
         let output = mezzo(arguments, Some(&other));
         let stderr = text(&output.stderr);

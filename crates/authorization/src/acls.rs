@@ -111,7 +111,8 @@ fn parse_rules(action: Action, list: Value) -> Result<Vec<Rule>, AclsError> {
     let rules = Vec::<BTreeMap<String, Names>>::deserialize(list);
     let rules = rules.map_err(|reason| AclsError::Rules { action, reason })?;
     let to_rule = |(index, mut fields): (usize, BTreeMap<String, Names>)| {
-        let (principals, objects) = (fields.remove("principals"), fields.remove(action.objects()));
+        let principals = fields.remove("principals");
+        let objects = fields.remove(action.objects());
         match (principals, objects) {
             (Some(principals), Some(objects)) if fields.is_empty() => {
                 Ok(Rule { principals, objects })

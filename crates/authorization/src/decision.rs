@@ -34,7 +34,8 @@ impl AclDecision {
         if self.is_allowed {
             return Ok(());
         }
-        let (principal, object) = (principal.map(str::to_owned), object.map(str::to_owned));
+        let principal = principal.map(str::to_owned);
+        let object = object.map(str::to_owned);
         Err(AccessDenied { principal, object, decision: self })
     }
 }

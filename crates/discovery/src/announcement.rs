@@ -52,9 +52,10 @@ impl NodeName {
 
     /// Decodes the znode's content. Returns `None` if it is malformed.
     pub fn decode_content(&self, content: &[u8]) -> Option<MasterInfo> {
-        match self.name.starts_with(PREFIX) {
-            true => json::from_slice(content).ok(),
-            false => MasterInfo::decode(content).ok(),
+        if self.name.starts_with(PREFIX) {
+            json::from_slice(content).ok()
+        } else {
+            MasterInfo::decode(content).ok()
         }
     }
 }

@@ -201,9 +201,10 @@ impl Election {
             }
             State::Campaigning { until_mono_ns, .. } if now.reached(until_mono_ns) => {
                 self.unanswered += 1;
-                match self.unanswered < UNANSWERED_MAX {
-                    true => self.campaign(now),
-                    false => self.move_to_end(now),
+                if self.unanswered < UNANSWERED_MAX {
+                    self.campaign(now)
+                } else {
+                    self.move_to_end(now)
                 }
             }
             State::Leaving { until_mono_ns } if now.reached(until_mono_ns) => {

@@ -83,9 +83,10 @@ impl Search {
 
     /// Returns the time to wait before the next round.
     pub(crate) fn next_pause(&mut self) -> Duration {
-        match std::mem::take(&mut self.skips_backoff) {
-            true => Duration::ZERO,
-            false => self.backoff.next_delay(),
+        if std::mem::take(&mut self.skips_backoff) {
+            Duration::ZERO
+        } else {
+            self.backoff.next_delay()
         }
     }
 

@@ -155,7 +155,8 @@ pub struct Member {
 impl Member {
     /// Creates the record of a machine that joins at `now`, the time since 1970.
     pub fn new(machine: Machine, keys: BTreeMap<Holder, Fingerprint>, now: Duration) -> Self {
-        let (joined, joined_subsec_ms) = (now.as_secs(), now.subsec_millis());
+        let joined = now.as_secs();
+        let joined_subsec_ms = now.subsec_millis();
         Self { machine, keys, joined, joined_subsec_ms, is_gone: false }
     }
 

@@ -45,9 +45,11 @@ pub fn init(
             (Ca::generate()?, Roster { masters: vec![address.to_owned()], ..Roster::default() })
         }
     };
-    let (mut keys, mut certificates) = (BTreeMap::new(), BTreeMap::new());
+    let mut keys = BTreeMap::new();
+    let mut certificates = BTreeMap::new();
     for (holder, directory) in directories {
-        let (subject, key) = (machine.subject(*holder), directory.join_request()?.verify()?);
+        let subject = machine.subject(*holder);
+        let key = directory.join_request()?.verify()?;
         let certificate = ca.issue(&subject, &key, lifetime)?;
         keys.insert(*holder, key.fingerprint());
         certificates.insert(*holder, (subject, certificate));

@@ -191,16 +191,19 @@ impl Directory {
         if let (Holder::Master, Some(key)) = (holder, &response.ca_key) {
             self.write(CA_KEY, key)?;
         }
-        match holder.is_daemon() {
-            true => self.save_roster(&response.roster)?,
-            false => self.save_masters(&response.roster.masters)?,
+        if holder.is_daemon() {
+            self.save_roster(&response.roster)?;
+        } else {
+            self.save_masters(&response.roster.masters)?;
         }
-        let (pending, path) = (self.0.join(PENDING_KEY), self.0.join(KEY));
+        let pending = self.0.join(PENDING_KEY);
+        let path = self.0.join(KEY);
         if pending.exists() {
             fs::rename(pending, &path).map_err(|source| EnrollmentError::Write { path, source })?;
         }
         self.save_certificate(&certificate)?;
-        let (lifetime_secs, member) = (response.lifetime_secs, response.member.clone());
+        let lifetime_secs = response.lifetime_secs;
+        let member = response.member.clone();
         self.write_json(ENROLLMENT, &Enrollment { subject, lifetime_secs, member })
     }
 

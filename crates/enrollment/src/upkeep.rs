@@ -71,11 +71,13 @@ impl Upkeep {
     /// A file in the certificate's directory is missing or invalid.
     pub fn start(flags: &IdentityFlags, identity: &Identity) -> Result<Option<Self>> {
         let Some(directory) = Directory::of(flags) else { return Ok(None) };
-        let (enrollment, identity) = (directory.enrollment()?, identity.clone());
+        let enrollment = directory.enrollment()?;
+        let identity = identity.clone();
         let is_master = enrollment.subject.holder == Holder::Master;
         let ca = is_master.then(|| directory.ca()).transpose()?.map(Arc::new);
         identity.roster().replace(&directory.roster()?);
-        let (rosters, is_renewed) = (identity.roster().subscribe(), watch::Sender::new(false));
+        let rosters = identity.roster().subscribe();
+        let is_renewed = watch::Sender::new(false);
         let daemon = Arc::new(Daemon { directory, enrollment, identity, ca, is_renewed });
         let mut tasks = JoinSet::new();
         tasks.spawn(Arc::clone(&daemon).keep_renewed());
@@ -170,7 +172,8 @@ impl Daemon {
         &self,
         write: impl FnOnce(&Directory) -> Result<()> + Send + 'static,
     ) -> Result<()> {
-        let (directory, path) = (self.directory.clone(), self.directory.path().to_owned());
+        let directory = self.directory.clone();
+        let path = self.directory.path().to_owned();
         let written = spawn_blocking(move || write(&directory)).await;
         written.map_err(|error| EnrollmentError::Write { path, source: io::Error::other(error) })?
     }
@@ -186,7 +189,8 @@ impl Daemon {
     async fn read_rosters(&self, retry: &mut Retry) -> Result<Infallible> {
         let transport =
             Transport::new(Trust::Identity(self.identity.clone()), &self.directory.masters()?)?;
-        let (mut body, mut line) = (transport.open(ROSTER_PATH, &()).await?, Vec::new());
+        let mut body = transport.open(ROSTER_PATH, &()).await?;
+        let mut line = Vec::new();
         while line.len() <= RESPONSE_BYTES_MAX {
             let frame = timeout(3 * HEARTBEAT, body.frame()).await.ok().flatten();
             let frame =

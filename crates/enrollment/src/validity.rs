@@ -41,7 +41,8 @@ mod tests {
 
     #[test]
     fn certificate_is_valid_only_in_its_period() {
-        let (ca, key) = (Ca::generate().unwrap(), rcgen::KeyPair::generate().unwrap());
+        let ca = Ca::generate().unwrap();
+        let key = rcgen::KeyPair::generate().unwrap();
         for hosts in [vec![], vec!["a1".to_owned()]] {
             let pem = ca.sign(Certified { principal: "p".to_owned(), hosts }, &key, DAY).unwrap();
             let now = SystemTime::now();

@@ -177,7 +177,8 @@ mod tests {
 
     #[test]
     fn parses_triggers() {
-        let (first, second) = (POINTS[0].name, POINTS[1].name);
+        let first = POINTS[0].name;
+        let second = POINTS[1].name;
         let triggers =
             parse(&format!("{first}=kill@3; {second}=sleep(50);{first}=sleep(1)@1")).unwrap();
         let sleep = |ms| Action::Sleep(Duration::from_millis(ms));

@@ -195,7 +195,8 @@ mod tests {
     #[tokio::test]
     async fn stalled_bodies_make_room_for_other_requests() {
         let budget = Budget::new(512 * 1024);
-        let (headers, limits) = (HeaderMap::new(), Limits::new(8));
+        let headers = HeaderMap::new();
+        let limits = Limits::new(8);
         let read = |body| Box::pin(read_body(&headers, body, 1 << 20, &limits, &budget));
         let stalled = || {
             let first_frame =
@@ -203,7 +204,8 @@ mod tests {
             let frames = futures::stream::iter([first_frame]).chain(futures::stream::pending());
             read(Body::new(http_body_util::StreamBody::new(frames)))
         };
-        let (mut first, mut second) = (stalled(), stalled());
+        let mut first = stalled();
+        let mut second = stalled();
         assert!(
             futures::poll!(&mut first).is_pending() && futures::poll!(&mut second).is_pending()
         );

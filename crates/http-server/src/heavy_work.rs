@@ -181,8 +181,8 @@ mod tests {
     #[tokio::test]
     async fn connections_of_one_principal_share_its_slots() {
         let begin = async |principal: &str| {
-            let (mut extensions, connection_principal) =
-                (http::Extensions::new(), ConnectionPrincipal::default());
+            let mut extensions = http::Extensions::new();
+            let connection_principal = ConnectionPrincipal::default();
             extensions.insert(connection_principal.clone());
             ConnectionPrincipal::record(&extensions, principal);
             let permits = Connection::new(connection_principal).scope(acquire_permits());

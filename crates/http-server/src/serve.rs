@@ -119,8 +119,8 @@ pub async fn serve(
         if let Err(error) = set_tcp_options(&stream, limits.peer) {
             tracing::debug!(%error, "could not set the TCP options of an accepted connection");
         }
-        let (connection_memory, priority) =
-            (unread.connection_of(permit.principal()), Priority::default());
+        let connection_memory = unread.connection_of(permit.principal());
+        let priority = Priority::default();
         let (upgrade, upgraded_protocol) = upgrades::channel(Arc::clone(&permit));
         let mut connection_service = ConnectionService {
             router: router.clone(),
@@ -167,8 +167,8 @@ pub async fn serve(
             };
             let lockout = acceptor.map(|acceptor| Arc::new(acceptor.lockout(&stream)));
             connection_service.lockout = lockout.clone();
-            let (memory, unread_data) =
-                (Arc::clone(&connection_memory), UnreadData::new(Arc::clone(&connection_memory)));
+            let memory = Arc::clone(&connection_memory);
+            let unread_data = UnreadData::new(Arc::clone(&connection_memory));
             let connection = Connection::new(
                 stream,
                 limits,
@@ -176,8 +176,8 @@ pub async fn serve(
                 memory,
                 Arc::clone(&unread_data),
             );
-            let (connection_service, polled_data) =
-                (Arc::new(connection_service), Arc::clone(&unread_data));
+            let connection_service = Arc::new(connection_service);
+            let polled_data = Arc::clone(&unread_data);
             let service = hyper::service::service_fn(move |request| {
                 let (connection_service, guard) =
                     (Arc::clone(&connection_service), connection_service.request_guard(&request));

@@ -21,9 +21,10 @@ pub(crate) async fn restrict(router: Router, addresses: Option<SocketAddresses>)
 }
 
 async fn refuse(request: Request) -> Response {
-    let response = match is_grpc(request.headers()) {
-        true => tonic::Status::permission_denied(REFUSAL).into_http(),
-        false => (StatusCode::FORBIDDEN, REFUSAL).into_response(),
+    let response = if is_grpc(request.headers()) {
+        tonic::Status::permission_denied(REFUSAL).into_http()
+    } else {
+        (StatusCode::FORBIDDEN, REFUSAL).into_response()
     };
     discard(request.into_body()).await;
     response

@@ -19,9 +19,10 @@ pub fn resources(out: &mut Vec<u8>, resources: &Resources) {
         scalars.insert(name.to_owned(), 0.0);
     }
     for resource in resources.iter() {
-        let name = match resource.revocable {
-            true => format!("{}_revocable", resource.name),
-            false => resource.name.to_string(),
+        let name = if resource.revocable {
+            format!("{}_revocable", resource.name)
+        } else {
+            resource.name.to_string()
         };
         match &resource.value {
             Value::Scalar(scalar) => *scalars.entry(name).or_default() += scalar.to_f64(),
@@ -77,9 +78,10 @@ pub fn scalars(out: &mut Vec<u8>, scalars: &BTreeMap<String, v1::value::Scalar>)
     object(out, |object| {
         for (name, scalar) in scalars {
             // Mesos writes an unlimited amount as invalid JSON. Use a string instead.
-            match scalar.value.is_finite() {
-                true => object.number(name, scalar.value),
-                false => object.text(name, "Infinity"),
+            if scalar.value.is_finite() {
+                object.number(name, scalar.value);
+            } else {
+                object.text(name, "Infinity");
             };
         }
     });

@@ -133,7 +133,8 @@ impl AgentPlugins {
         sandbox: String,
         cgroups: BTreeMap<String, String>,
     ) -> Result<Isolation, PluginError> {
-        let (mut all, mut owners) = (Isolation::default(), BTreeMap::new());
+        let mut all = Isolation::default();
+        let mut owners = BTreeMap::new();
         self.table.with(id, |Record { container, .. }| {
             (container.sandbox, container.cgroups) = (sandbox, cgroups);
         });
@@ -263,7 +264,8 @@ fn claim<'a>(
 ) -> Result<(), PluginError> {
     for key in keys {
         if let Some(first) = owners.insert((kind, key.clone()), plugin.to_owned()) {
-            let (second, key) = (plugin.to_owned(), key.clone());
+            let second = plugin.to_owned();
+            let key = key.clone();
             return Err(PluginError::Conflict { first, second, kind, key });
         }
     }

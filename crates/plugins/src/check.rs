@@ -193,7 +193,8 @@ impl Checker<'_> {
     ) -> Result<(T, Duration), Status> {
         let limit = self.options.timeout;
         let attempt = async || {
-            let (started, response) = (Instant::now(), timeout(limit, send()).await);
+            let started = Instant::now();
+            let response = timeout(limit, send()).await;
             let late = |_| Status::deadline_exceeded(format!("no response within {limit:?}"));
             response.map_err(late)?.map(|response| (response, started.elapsed()))
         };

@@ -74,7 +74,8 @@ impl Health {
 
     /// Records the duration of a call.
     pub(crate) fn observe(&self, duration: Duration) {
-        let (mut counters, seconds) = (self.counters.lock(), duration.as_secs_f64());
+        let mut counters = self.counters.lock();
+        let seconds = duration.as_secs_f64();
         counters.durations[BUCKETS.partition_point(|bound| *bound < seconds)] += 1;
         counters.total_seconds += seconds;
         let average = counters.average_seconds.get_or_insert(seconds);
@@ -97,8 +98,8 @@ impl Health {
     }
 
     pub(crate) fn export(&self, families: &mut Families) {
-        let (counters, labels) =
-            (self.counters.lock(), Labels::new([("plugin", self.name.as_str())]));
+        let counters = self.counters.lock();
+        let labels = Labels::new([("plugin", self.name.as_str())]);
         if counters.state != State::Idle {
             families.gauge("plugin_up", &labels, f64::from(counters.state == State::Up));
         }

@@ -50,7 +50,8 @@ pub(crate) fn channel(socket: &Path) -> Channel {
 
 async fn connect(socket: &Path) -> io::Result<UnixStream> {
     let stream = UnixStream::connect(socket).await?;
-    let (peer_uid, own_uid) = (stream.peer_cred()?.uid(), geteuid().as_raw());
+    let peer_uid = stream.peer_cred()?.uid();
+    let own_uid = geteuid().as_raw();
     if peer_uid != 0 && peer_uid != own_uid {
         return Err(io::Error::new(
             io::ErrorKind::PermissionDenied,

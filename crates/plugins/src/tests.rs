@@ -40,7 +40,8 @@ async fn applies_latest_valid_policy_from_authorizer() {
     let serve = || {
         let mut runtime = tokio::runtime::Builder::new_multi_thread();
         let runtime = runtime.worker_threads(1).enable_all().build().expect("a runtime");
-        let (socket, policies) = (socket.clone(), policies.clone());
+        let socket = socket.clone();
+        let policies = policies.clone();
         runtime.spawn(async move { plugin::serve(&socket, policies).await });
         runtime
     };

@@ -41,7 +41,9 @@ async fn count(id: u64, store: Store, log: Log, mut events: Events) -> Result<Ev
 
 #[tokio::main]
 async fn main() -> Result<(), Failure> {
-    let (root, mut nodes, mut done) = (tempfile::tempdir()?, Vec::new(), Vec::new());
+    let root = tempfile::tempdir()?;
+    let mut nodes = Vec::new();
+    let mut done = Vec::new();
     let mut stores = Vec::new();
     let sockets = [(); 3].map(|()| TcpIncoming::bind(([127, 0, 0, 1], 0).into()).expect("a port"));
     let urls =

@@ -123,7 +123,8 @@ fn snapshot_encoding_is_stable() {
     let mut records_frame = frame::new_records_frame();
     frame::put_record(&mut records_frame, 0, b"key", b"value");
     frame::put_record(&mut records_frame, 1, b"applied", &40_u64.to_be_bytes());
-    let (header_frame, rest) = (header.encode(), frame::rest_frame(b" that goes on"));
+    let header_frame = header.encode();
+    let rest = frame::rest_frame(b" that goes on");
     let mut checksum = Checksum::default();
     [&header_frame, &records_frame, &rest].into_iter().for_each(|frame| checksum.add(frame));
     checksum.records += 2;

@@ -114,7 +114,8 @@ impl Inspection {
                     .push(format!("the log entry with key {key:02x?} cannot be decoded: {error}"));
             }
         };
-        let (last, term) = (self.last(), self.entries.last().map_or(self.compacted.1, |e| e.term));
+        let last = self.last();
+        let term = self.entries.last().map_or(self.compacted.1, |e| e.term);
         if entry.index != last + 1 {
             self.faults
                 .push(format!("the log has a gap: entry {} follows entry {last}", entry.index));

@@ -270,7 +270,8 @@ impl Node {
     /// leaves the disk sync pending instead of waiting for it. The caller sets the flag if this
     /// node is the leader and `ready` has no new vote, membership change or snapshot.
     fn persist(&mut self, ready: &mut Ready, may_defer_sync: bool) -> Result<(), LogError> {
-        let (mut sync, entries) = (ready.must_sync(), ready.take_entries());
+        let mut sync = ready.must_sync();
+        let entries = ready.take_entries();
         if may_defer_sync && !sync {
             // Only the commit index has changed. Keep it in memory; it is written with the next
             // entries.
@@ -306,7 +307,8 @@ impl Node {
             let to = message.to;
             if message.msg_type == MessageType::MsgSnapshot as i32 {
                 let index = message.snapshot.and_then(|snapshot| snapshot.metadata);
-                let (from, term) = (message.from, message.term);
+                let from = message.from;
+                let term = message.term;
                 let index = index.map_or(0, |metadata| metadata.index);
                 self.raw.mut_store().transfers.begin(to, term, index);
                 emit(Effect::SendState(Recipient { to, from, term }));

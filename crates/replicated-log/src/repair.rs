@@ -244,7 +244,8 @@ mod tests {
     #[test]
     fn member_without_hard_state_becomes_new_single_node_group() {
         let (mut state, mut entries) = member_records();
-        let (group, founding) = (state.get(GROUP).cloned(), state.get(FOUNDING_TAG).cloned());
+        let group = state.get(GROUP).cloned();
+        let founding = state.get(FOUNDING_TAG).cloned();
         state.remove(HARD_STATE).expect("the hard state should exist");
         let (applied, losses) = repair(&mut state, &mut entries, 2, Some(1));
         assert_eq!(applied, 1);
@@ -280,7 +281,8 @@ mod tests {
         }
         store.write(batch).expect("writes");
         let mut node = Node::open(store, &Config::new(2), applied).expect("starts");
-        let (mut payloads, mut term) = (Vec::new(), 0);
+        let mut payloads = Vec::new();
+        let mut term = 0;
         let mut emit = |effect| match effect {
             Effect::Event(LogEvent::Committed { payload, .. }) => payloads.push(payload),
             Effect::Event(LogEvent::Leader { term: leader_term }) => term = leader_term,

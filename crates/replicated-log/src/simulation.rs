@@ -22,7 +22,8 @@ pub use crate::spool::Spool;
 /// Describes a raft message for a simulation trace.
 pub fn describe(message: &[u8]) -> String {
     let Ok(message) = Message::decode(message) else { return "undecodable message".to_owned() };
-    let (kind, entries) = (message.get_msg_type(), message.entries.len());
+    let kind = message.get_msg_type();
+    let entries = message.entries.len();
     let Message { term, index, commit, reject, .. } = message;
     let rejection = if reject { ", no" } else { "" };
     format!("{kind:?}{rejection}, term {term}, index {index}, {entries} entries, commit {commit}")

@@ -87,7 +87,8 @@ impl Batch {
         from: impl Into<Vec<u8>>,
         to: impl Into<Vec<u8>>,
     ) {
-        let (from, to) = (from.into(), to.into());
+        let from = from.into();
+        let to = to.into();
         if from < to {
             self.changes.push(BatchOp::DeleteRange { family, from, to });
         }

@@ -558,7 +558,8 @@ impl GroupCommit {
             return;
         }
         let state = self.state.lock();
-        let (out_of_space, mark) = (state.out_of_space, state.synced_sequence);
+        let out_of_space = state.out_of_space;
+        let mark = state.synced_sequence;
         drop(state);
         if out_of_space == Some(OutOfSpace::Quota) {
             if self.space_monitor.has_quota() {
@@ -572,7 +573,8 @@ impl GroupCommit {
                 let mut state = self.state.lock();
                 let since = state.full_since.take();
                 (state.out_of_space, state.space_since) = (None, None);
-                let (held, waiting) = (state.held.len(), state.waiters.len());
+                let held = state.held.len();
+                let waiting = state.waiters.len();
                 state.dirty_since.get_or_insert_with(Instant::now);
                 drop(state);
                 let seconds = since.map(|since| since.elapsed().as_secs()).unwrap_or_default();

@@ -88,7 +88,9 @@ fn try_open(dir: &Path, layout: &Layout) -> Result<DB, OpenError> {
         let io_error = |error| OpenError::from_io(dir.to_owned(), error);
         if let Some(damage) = wal::check(dir).map_err(io_error)? {
             if damage.lost_synced_data {
-                let (dir, kind, log) = (dir.to_owned(), layout.kind, damage.log());
+                let dir = dir.to_owned();
+                let kind = layout.kind;
+                let log = damage.log();
                 return Err(OpenError::DamagedLog { dir, kind, log, offset: damage.offset });
             }
             damage.end_log().map_err(io_error)?;

@@ -84,7 +84,8 @@ impl Salvage {
         }
         match wal::check(dir) {
             Ok(Some(damage)) if damage.lost_synced_data => {
-                let (log, offset) = (damage.log(), damage.offset);
+                let log = damage.log();
+                let offset = damage.offset;
                 salvage
                     .damage
                     .push(format!("the write-ahead log {log} is damaged at byte {offset}"));

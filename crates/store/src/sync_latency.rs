@@ -23,12 +23,12 @@ pub struct Slowness {
 
 impl fmt::Display for Slowness {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (dir, seconds) = (self.dir.display(), self.duration.as_secs_f64());
-        match self.is_running {
-            true => {
-                write!(f, "the disk of {dir} is slow: a sync has been running for {seconds:.1} s")?
-            }
-            false => write!(f, "the disk of {dir} is slow: its latest sync took {seconds:.1} s")?,
+        let dir = self.dir.display();
+        let seconds = self.duration.as_secs_f64();
+        if self.is_running {
+            write!(f, "the disk of {dir} is slow: a sync has been running for {seconds:.1} s")?
+        } else {
+            write!(f, "the disk of {dir} is slow: its latest sync took {seconds:.1} s")?;
         }
         f.write_str("; writes are delayed, nothing is lost, no restart is needed")
     }
@@ -104,7 +104,8 @@ mod tests {
 
     #[test]
     fn running_sync_counts_as_slow_until_fast_sync_follows() {
-        let (mut latency, zero) = (SyncLatency::default(), Instant::now());
+        let mut latency = SyncLatency::default();
+        let zero = Instant::now();
         latency.begin(zero);
         assert_eq!(latency.slowness(at(zero, 0.9)), None);
         assert!(!latency.should_warn(at(zero, 0.9)));
@@ -122,7 +123,8 @@ mod tests {
 
     #[test]
     fn slowness_and_warning_limit_expire_after_a_minute() {
-        let (mut latency, zero) = (SyncLatency::default(), Instant::now());
+        let mut latency = SyncLatency::default();
+        let zero = Instant::now();
         latency.begin(zero);
         latency.end(zero, at(zero, 2.0));
         assert!(latency.should_warn(at(zero, 2.0)));
@@ -134,7 +136,8 @@ mod tests {
 
     #[test]
     fn the_oldest_of_several_syncs_counts() {
-        let (mut latency, zero) = (SyncLatency::default(), Instant::now());
+        let mut latency = SyncLatency::default();
+        let zero = Instant::now();
         latency.begin(zero);
         latency.begin(at(zero, 1.0));
         assert_eq!(latency.longest_running(at(zero, 2.0)), Some(Duration::from_secs(2)));

@@ -449,9 +449,10 @@ fn distinguishes_corrupt_synced_records_from_torn_tail() {
         let mut ends = vec![log_length(dir.path())];
         for number in 0..8_u32 {
             let batch = Batch::new().put(NUMBERS, number.to_be_bytes(), vec![7; 40]);
-            match synced {
-                true => store.write_and_sync(batch).expect("syncs"),
-                false => store.write(batch).expect("writes"),
+            if synced {
+                store.write_and_sync(batch).expect("syncs");
+            } else {
+                store.write(batch).expect("writes");
             }
             ends.push(log_length(dir.path()));
         }

@@ -106,7 +106,8 @@ pub fn crashed_copy(from: &Path, to: &Path, lost: u64) -> io::Result<()> {
 /// preallocated zeros at its end. Records with an invalid checksum count as written.
 #[cfg(any(test, feature = "simulated"))]
 fn written_length(bytes: &[u8]) -> usize {
-    let (mut offset, mut end) = (0, 0);
+    let mut offset = 0;
+    let mut end = 0;
     loop {
         let left = BLOCK - offset % BLOCK;
         if left < RECORD_HEADER {

@@ -438,7 +438,8 @@ fn exceeded_quota_holds_writes_and_requires_reopen() {
     fs::File::create(&image).expect("creates").set_len(256 << 20).expect("sparse");
     let output = Command::new("mkfs.btrfs").args(["-q", "-f"]).arg(&image).output();
     assert!(output.expect("mkfs.btrfs is installed (btrfs-progs)").status.success());
-    let (image, mount_point) = (image.display(), mounted.display());
+    let image = image.display();
+    let mount_point = mounted.display();
     let setup = format!(
         "mount -o loop '{image}' '{mount_point}'; btrfs quota enable '{mount_point}'; btrfs qgroup limit 48M '{mount_point}'"
     );

@@ -63,7 +63,8 @@ pub(crate) fn bounded_intermediates<'a>(
     // If the peer's own certificate is malformed, the caller reports the error when it verifies the
     // certificate.
     let Some(start) = Link::parse(certificate) else { return Ok(Vec::new()) };
-    let (mut kept, mut links) = (Vec::new(), Vec::new());
+    let mut kept = Vec::new();
+    let mut links = Vec::new();
     for intermediate in intermediates {
         if !kept.contains(intermediate)
             && let Some(link) = Link::parse(intermediate)

@@ -129,7 +129,8 @@ mod tests {
         let problems = AgentProblems::from_proto(&Vec::from_iter((0..100).map(problem)));
         let reported = problems.to_proto();
         assert_eq!(reported.len(), PROBLEMS_MAX - 1);
-        let (network, message) = (reported[0].network(), reported[0].message());
+        let network = reported[0].network();
+        let message = reported[0].message();
         assert!(network.starts_with("1 n") && network.len() <= NETWORK_BYTES_MAX);
         assert!(message.starts_with(" [2J é") && message.len() <= MESSAGE_BYTES_MAX);
         assert_eq!(AgentProblems::from_proto(&reported), problems);

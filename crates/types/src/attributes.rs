@@ -125,7 +125,8 @@ fn parse_entry(entry: Span<'_>) -> Result<Attribute, SyntaxError> {
     let (name, value) = entry.split_once(':').ok_or_else(|| {
         entry.end_span().expected(format!("`:` and a value after `{}`", entry.text()))
     })?;
-    let (name, value) = (name.trim(), value.trim());
+    let name = name.trim();
+    let value = value.trim();
     if name.is_empty() {
         return Err(entry.expected("a name before the `:`"));
     }

@@ -116,7 +116,8 @@ pub fn format_duration(duration: Duration) -> String {
         if nanos < *unit_ns || !thousandths.is_multiple_of(*unit_ns) {
             continue;
         }
-        let (whole, fraction) = (nanos / unit_ns, thousandths / unit_ns % 1000);
+        let whole = nanos / unit_ns;
+        let fraction = thousandths / unit_ns % 1000;
         if fraction == 0 {
             return format!("{whole}{unit}");
         }

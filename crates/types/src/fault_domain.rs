@@ -19,14 +19,13 @@ pub struct DomainError(String);
 /// The text is in neither format, or a name is empty or contains a slash.
 pub fn parse_domain(text: &str) -> Result<DomainInfo, DomainError> {
     let text = text.trim();
-    let fault_domain = match text.starts_with('{') {
-        true => {
-            json::from_slice::<DomainInfo>(text.as_bytes()).ok().and_then(|info| info.fault_domain)
-        }
-        false => text.split_once('/').map(|(region, zone)| FaultDomain {
+    let fault_domain = if text.starts_with('{') {
+        json::from_slice::<DomainInfo>(text.as_bytes()).ok().and_then(|info| info.fault_domain)
+    } else {
+        text.split_once('/').map(|(region, zone)| FaultDomain {
             region: RegionInfo { name: region.to_owned() },
             zone: ZoneInfo { name: zone.to_owned() },
-        }),
+        })
     };
     let is_name = |name: &str| !name.is_empty() && !name.contains('/');
     match fault_domain {

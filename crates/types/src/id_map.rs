@@ -21,7 +21,8 @@ mod tests {
             map.swap_remove(&7);
             map
         };
-        let (first, second) = (build(), build());
+        let first = build();
+        let second = build();
         assert_ne!(first.hasher().hash_one("id"), second.hasher().hash_one("id"));
         assert!(first.keys().eq(second.keys()));
     }

@@ -423,7 +423,8 @@ fn read_level(
     if let Some(parent) = parent
         && !is_strict_subrole(role, &parent.role)
     {
-        let (role, above) = (role.to_owned(), parent.role.to_string());
+        let role = role.to_owned();
+        let above = parent.role.to_string();
         return Err(ResourceFault::NotSubrole { level, role, above });
     }
     Ok(Reservation {

@@ -69,7 +69,8 @@ impl Ranges {
     }
 
     pub fn overlaps(&self, other: &Ranges) -> bool {
-        let (mut left, mut right) = (self.0.iter().peekable(), other.0.iter().peekable());
+        let mut left = self.0.iter().peekable();
+        let mut right = other.0.iter().peekable();
         while let (Some(&&(a, b)), Some(&&(c, d))) = (left.peek(), right.peek()) {
             if a <= d && c <= b {
                 return true;

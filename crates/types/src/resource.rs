@@ -352,9 +352,8 @@ impl Resource {
             .then_with(|| self.shared.cmp(&other.shared))
             .then_with(|| self.provider_id.cmp(&other.provider_id))
             .then_with(|| disk_order(self.disk.as_deref(), other.disk.as_deref()))
-            .then_with(|| match self.counts_copies() {
-                true => self.value.cmp(&other.value),
-                false => Ordering::Equal,
+            .then_with(|| {
+                if self.counts_copies() { self.value.cmp(&other.value) } else { Ordering::Equal }
             })
     }
 }

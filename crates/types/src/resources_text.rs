@@ -138,7 +138,8 @@ fn parse_entry(entry: Span<'_>, default_role: &str) -> Result<Resource, SyntaxEr
 fn parse_role(rest: Span<'_>) -> Result<&str, SyntaxError> {
     let (role, after) =
         rest.split_once(')').ok_or_else(|| rest.end_span().expected("`)` after the role"))?;
-    let (role, after) = (role.trim(), after.trim());
+    let role = role.trim();
+    let after = after.trim();
     if !after.is_empty() {
         return Err(after.expected("`:` after the role"));
     }
@@ -158,9 +159,10 @@ fn parse_value(name: &str, span: Span<'_>) -> Result<Value, SyntaxError> {
             {
                 return checked_scalar(text, megabytes).map(Value::Scalar);
             }
-            let hint = match text.text().contains(':') {
-                true => " (are two resources missing a `;` between them?)",
-                false => "",
+            let hint = if text.text().contains(':') {
+                " (are two resources missing a `;` between them?)"
+            } else {
+                ""
             };
             return Err(text.expected(format!(
                 "a number, ranges such as [31000-32000] or a set such as {{a,b}} as the value of `{name}`{hint}"

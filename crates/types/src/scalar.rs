@@ -77,7 +77,8 @@ impl Scalar {
 /// Formats without trailing zeros: `2`, `0.5`, `1.125`.
 impl fmt::Display for Scalar {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (whole, fraction) = (self.0.unsigned_abs() / 1000, self.0.unsigned_abs() % 1000);
+        let whole = self.0.unsigned_abs() / 1000;
+        let fraction = self.0.unsigned_abs() % 1000;
         let sign = if self.0 < 0 { "-" } else { "" };
         let text = if fraction == 0 {
             format!("{sign}{whole}")

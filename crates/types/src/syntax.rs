@@ -169,7 +169,8 @@ fn parse_ranges(span: Span<'_>) -> Result<Ranges, SyntaxError> {
     for part in inside.split(|character| character == ',') {
         let part = part.trim();
         let (begin, end) = part.split_once('-').ok_or_else(|| part.expected(EXPECTED_RANGE))?;
-        let (begin, end) = (parse_number(begin)?, parse_number(end)?);
+        let begin = parse_number(begin)?;
+        let end = parse_number(end)?;
         if begin > end {
             return Err(part.expected("a range that does not end before it begins"));
         }

@@ -213,8 +213,9 @@ impl<A: Api> Dispatcher<A> {
 }
 
 fn ping(request: &Request) -> Response {
-    match request.headers().get(ACCEPT).is_some_and(|kind| kind == JSON) {
-        true => ([(CONTENT_TYPE, JSON)], r#""pong""#).into_response(),
-        false => "pong".into_response(),
+    if request.headers().get(ACCEPT).is_some_and(|kind| kind == JSON) {
+        ([(CONTENT_TYPE, JSON)], r#""pong""#).into_response()
+    } else {
+        "pong".into_response()
     }
 }

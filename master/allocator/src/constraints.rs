@@ -272,8 +272,8 @@ mod tests {
         };
         let named = |name: &str| Selector::AttributeName(name.to_owned());
         let pseudo = |kind: PseudoattributeType| Selector::PseudoattributeType(kind as i32);
-        let (same, different) =
-            ([true, false, true, false, true, false], [true, false, false, true, false, true]);
+        let same = [true, false, true, false, true, false];
+        let different = [true, false, false, true, false, true];
         assert_eq!(evaluate(named("rack"), "r1"), same, "the first attribute of that name is used");
         assert_eq!(evaluate(named("rack"), "r2"), different);
         assert_eq!(evaluate(named("rack"), "r"), different, "the whole text must match");

@@ -420,7 +420,8 @@ impl HierarchicalAllocator {
         let Some(client_info) = self.tree.client_of(client) else { return };
         self.quotas.discharge(client_info.quota_role, &open_amounts(resources));
         if is_last && client_info.preferences.is_none() && client_info.agent_count == 0 {
-            let (framework, role) = (client_info.framework.clone(), client_info.role.clone());
+            let framework = client_info.framework.clone();
+            let role = client_info.role.clone();
             self.sync_client(&framework, &role);
         }
     }

@@ -42,7 +42,8 @@ fn describe_shortage(wanted: &Resources, unused: &Resources) -> String {
     let shortage = missing.iter().next().and_then(|resource| {
         let Value::Scalar(lacking) = resource.value else { return None };
         let Value::Scalar(needed) = wanted.find_alike(resource)?.value else { return None };
-        let (name, left) = (&resource.name, needed.saturating_sub(lacking));
+        let name = &resource.name;
+        let left = needed.saturating_sub(lacking);
         Some(match resource.reservation_role() {
             Some(role) => format!(
                 "needs {needed} more {name} reserved for '{role}', but the agent has {left}"

@@ -56,7 +56,8 @@ impl Authority {
         upkeep: &Upkeep,
         roster: CurrentRoster,
     ) -> Option<Arc<Self>> {
-        let (ca, own) = (Arc::clone(upkeep.ca()?), upkeep.enrollment().clone());
+        let ca = Arc::clone(upkeep.ca()?);
+        let own = upkeep.enrollment().clone();
         let store = Arc::new(Store::new(Arc::clone(&leader), own.clone(), roster));
         Some(Arc::new(Self { leader, ca, own, store, leaving_master: Mutex::default() }))
     }
@@ -189,7 +190,8 @@ impl Authority {
     /// Needs no quorum: a deposed leader may sign a key that was revoked since, but all daemons
     /// refuse that key.
     async fn renew(&self, request: &SigningRequest) -> Result<Response> {
-        let (key, records) = (verify(request)?, self.store.lock().await?);
+        let key = verify(request)?;
+        let records = self.store.lock().await?;
         let (_, certificate) = self.issue(&records, &key)?;
         json(Renewal { certificate, masters: records.roster().masters.clone() })
     }
@@ -205,7 +207,8 @@ impl Authority {
         daemon.ok_or(AuthorityError::Denied("daemons may follow the users and revocations"))?;
         // The roster of a deposed leader would undo the latest removals.
         self.leader.confirm().await?;
-        let (mut lines, leader) = (self.store.lines(), Arc::clone(&self.leader));
+        let mut lines = self.store.lines();
+        let leader = Arc::clone(&self.leader);
         lines.mark_changed();
         let lines = stream::unfold(lines, |mut lines| async move {
             let line = match timeout(HEARTBEAT, lines.changed()).await {
@@ -242,7 +245,8 @@ impl Authority {
     }
 
     async fn create_token(&self, purpose: Purpose, ttl_secs: u64) -> Result<Response> {
-        let (secret, records) = (Secret::generate(), self.store.lock().await?);
+        let secret = Secret::generate();
+        let records = self.store.lock().await?;
         let (info, changes) = records.create_token(now(), &secret, purpose, ttl_secs)?;
         let masters = self.store.commit(records, changes).await?.roster().masters.clone();
         json((

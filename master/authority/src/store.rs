@@ -88,7 +88,8 @@ impl Store {
     }
 
     async fn read(&self) -> Result<Records> {
-        let (mut records, mut list) = (Records::new(self.own.lifetime()), List::default());
+        let mut records = Records::new(self.own.lifetime());
+        let mut list = List::default();
         loop {
             let page = self.call(call::Call::List(list.clone())).await?;
             for entry in page.entries {

@@ -122,10 +122,11 @@ impl Framework {
     ) -> Result<(), AccessDenied> {
         // A parse error can be ignored here, because validation rejects such a container later.
         let request = ContainerRequest::parse(container).unwrap_or_default();
-        let task = match request.is_root_equivalent() {
-            true => Object::new("root", role),
-            false => Object::new(user.unwrap_or(&self.info().user), role)
-                .unprivileged(request.has_user_namespace()),
+        let task = if request.is_root_equivalent() {
+            Object::new("root", role)
+        } else {
+            Object::new(user.unwrap_or(&self.info().user), role)
+                .unprivileged(request.has_user_namespace())
         };
         acls.check_on(self.acl_principal(), Action::RunTasks, task)
     }

@@ -354,7 +354,8 @@ fn adapt_to_framework(info: &v1::FrameworkInfo, mut offer: v1::Offer) -> v1::Off
 
 /// Returns the URL of an agent's API.
 pub(crate) fn agent_url(agent: &Agent) -> v1::Url {
-    let (info, ip) = (agent.info(), agent.ip());
+    let info = agent.info();
+    let ip = agent.ip();
     v1::Url {
         scheme: "http".to_owned(),
         address: v1::Address {

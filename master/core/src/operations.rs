@@ -77,7 +77,8 @@ impl Master {
         let order = self.next_launch_position(agent_id)?;
         let uuid = self.operations.next_uuid(self.term);
         let agent = self.agents.get_mut(agent_id)?;
-        let (framework_id, agent_id) = (framework.cloned(), agent_id.clone());
+        let framework_id = framework.cloned();
+        let agent_id = agent_id.clone();
         let operation = Operation::begin(uuid, framework_id, agent_id, info, steps, order);
         agent.operations_mut().backlog.add(principal, &operation);
         let placement = operation.placement();
@@ -131,8 +132,9 @@ impl Master {
             self.check_operation_id(framework, agent, id).map_err(Refusal::invalid)?;
         }
         agent.operations().backlog.check(principal, Type::Resize)?;
-        let (agent, role, principal) =
-            (task.agent.clone(), task.role.clone(), principal.map(str::to_owned));
+        let agent = task.agent.clone();
+        let role = task.role.clone();
+        let principal = principal.map(str::to_owned);
         if is_on(Bug::MasterShrinksEarly) && growth.is_empty() {
             self.allocator.recover(
                 now,
@@ -219,7 +221,8 @@ impl Master {
     fn end_operation(&mut self, now: Now, uuid: Uuid16, status: v1::OperationStatus) {
         let Some(operation) = self.operations.get(&uuid) else { return };
         let finished = status.state() == OperationState::OperationFinished;
-        let (agent_id, steps) = (operation.agent.clone(), operation.steps.clone());
+        let agent_id = operation.agent.clone();
+        let steps = operation.steps.clone();
         let task_owner =
             operation.info.resize.as_ref().map(|resize| FrameworkId::from(&resize.framework_id));
         let released = self.record_terminal_status(uuid, status);

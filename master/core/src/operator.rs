@@ -79,7 +79,8 @@ impl Master {
     ) -> Result<Answer, Refusal> {
         let found =
             self.find_task(Action::TeardownFrameworks, "kill", principal, framework, task)?;
-        let (framework, agent) = (found.framework.clone(), found.agent.clone());
+        let framework = found.framework.clone();
+        let agent = found.agent.clone();
         self.request_kill(&framework, task, policy);
         Ok(Answer::Killing { framework, agent })
     }

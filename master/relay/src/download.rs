@@ -47,9 +47,12 @@ pub(crate) async fn download(
 
 /// Returns the `Content-Disposition` that saves a file under its own name (RFC 6266).
 fn attachment(path: &str) -> String {
-    let escape = |byte: u8| match byte.is_ascii_alphanumeric() || b"-_.".contains(&byte) {
-        true => char::from(byte).to_string(),
-        false => format!("%{byte:02X}"),
+    let escape = |byte: u8| {
+        if byte.is_ascii_alphanumeric() || b"-_.".contains(&byte) {
+            char::from(byte).to_string()
+        } else {
+            format!("%{byte:02X}")
+        }
     };
     let name = path.rsplit_once('/').map_or(path, |(_, name)| name);
     format!("attachment; filename*=UTF-8''{}", String::from_iter(name.bytes().map(escape)))

@@ -92,7 +92,8 @@ fn set_cookie(relay: &Relay, head: &Parts, secret: &Secret, max_age: u64) -> Str
     // `Origin` has the scheme that the browser uses, even behind a proxy that terminates TLS.
     let is_https = head.headers.get(ORIGIN).map(|origin| origin.as_bytes().starts_with(b"https:"));
     let secure = if is_https.unwrap_or(relay.anonymous.is_encrypted()) { "; Secure" } else { "" };
-    let (name, value) = (cookie_name(secret.key), &secret.cookie);
+    let name = cookie_name(secret.key);
+    let value = &secret.cookie;
     format!("{name}={value}; Path={API_PATH}; Max-Age={max_age}; HttpOnly; SameSite=Strict{secure}")
 }
 
@@ -124,8 +125,8 @@ pub(crate) async fn log_in(relay: &Relay, head: &Parts) -> Result<Response, Rela
 pub(crate) async fn issue_ticket(relay: &Relay, head: &Parts) -> Result<Response, RelayError> {
     let ticket = match login_of(head) {
         Some(login) => {
-            let (ticket, valid_until) =
-                (Uuid::new_v4().simple().to_string(), login.expires.min(now() + TICKET_SECS));
+            let ticket = Uuid::new_v4().simple().to_string();
+            let valid_until = login.expires.min(now() + TICKET_SECS);
             relay.sessions.insert(&format!("ticket {ticket}"), login, valid_until).await?;
             Some(ticket)
         }

@@ -96,7 +96,8 @@ impl Sessions {
         login: Login,
         valid_until: u64,
     ) -> Result<(), RelayError> {
-        let (key, seal) = (digest(secret, &[]), self.seal(secret, &login));
+        let key = digest(secret, &[]);
+        let seal = self.seal(secret, &login);
         let entry = Entry { login, valid_until, seal, ended: self.term.child_token() };
         let value = serde_json::to_vec(&entry).map_err(|error| RelayError::Store(error.into()))?;
         let mut changes = {
@@ -139,7 +140,8 @@ impl Sessions {
     }
 
     async fn load(&self) -> Result<Mutex<Table>, RelayError> {
-        let (mut table, mut list) = (Table::new(), List::default());
+        let mut table = Table::new();
+        let mut list = List::default();
         loop {
             let page = self
                 .cluster

@@ -36,7 +36,8 @@ pub(crate) struct Api {
 
 impl Api {
     pub(crate) fn new(context: Context) -> Self {
-        let (masters, membership) = (context.masters.clone(), context.membership.clone());
+        let masters = context.masters.clone();
+        let membership = context.membership.clone();
         Self { context, masters, membership, backups: Backups::default() }
     }
 

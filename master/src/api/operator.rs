@@ -112,7 +112,8 @@ pub(crate) async fn invoke(
         return execute(context, call, caller).await;
     }
     let audit = AuditGuard::new(caller, audit_description(&call));
-    let (context, caller) = (context.clone(), caller.clone());
+    let context = context.clone();
+    let caller = caller.clone();
     let audited = async move {
         let outcome = execute(&context, call, &caller).await;
         audit.log_outcome(&outcome);

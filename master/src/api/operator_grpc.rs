@@ -83,7 +83,8 @@ impl Operator for Api {
             .ok_or_else(|| Status::invalid_argument("task_id is missing: name the task to kill"))?;
         let audit = AuditGuard::new(&caller, format!("KILL_TASK {}", json::to_string(&task)));
         let framework = request.framework_id.as_ref().map(FrameworkId::from);
-        let (task, policy) = (TaskId::from(&task), request.kill_policy);
+        let task = TaskId::from(&task);
+        let policy = request.kill_policy;
         let audited = async move {
             let result = handle.kill_task(caller.principal(), framework, task, policy).await;
             if let Ok(outcome) = &result {
@@ -112,8 +113,8 @@ impl Operator for Api {
         let task = task_id.ok_or_else(|| {
             Status::invalid_argument("task_id is missing: name the task to resize")
         })?;
-        let (framework, size) =
-            (framework_id.as_ref().map(FrameworkId::from), size.unwrap_or_default());
+        let framework = framework_id.as_ref().map(FrameworkId::from);
+        let size = size.unwrap_or_default();
         let audit = AuditGuard::new(
             &caller,
             format!("RESIZE_TASK {} {}", json::to_string(&task), json::to_string(&size)),

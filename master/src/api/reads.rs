@@ -32,9 +32,10 @@ pub(crate) fn read_of(call: &Call) -> Option<Read> {
 /// field. These calls may wait in a queue, so a client could otherwise use up memory by padding
 /// them.
 pub(super) fn without_unused_fields(call: Call) -> Call {
-    match read_of(&call).is_some() || matches!(call.r#type(), Type::Subscribe | Type::GetMetrics) {
-        true => Call { r#type: call.r#type, ..Call::default() },
-        false => call,
+    if read_of(&call).is_some() || matches!(call.r#type(), Type::Subscribe | Type::GetMetrics) {
+        Call { r#type: call.r#type, ..Call::default() }
+    } else {
+        call
     }
 }
 

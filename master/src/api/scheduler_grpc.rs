@@ -191,7 +191,8 @@ async fn read_calls(
             // Acquiring cannot fail in practice, because the semaphore is never closed.
             let permit = Arc::clone(&memory_limit).acquire_many_owned(measured.kib()).await;
             let permit = permit.map_err(|error| Status::internal(error.to_string()))?;
-            let (bytes, budget) = (measured.request.call.clone(), api.context.budget.clone());
+            let bytes = measured.request.call.clone();
+            let budget = api.context.budget.clone();
             let decode = move |_: Bytes| measured.decode(&budget);
             Ok((parse_message(bytes, Charge::default(), decode).await?, permit))
         };

@@ -22,7 +22,8 @@ use crate::cluster::membership_requests::MembershipRequests;
 /// Opens a tab's WebSocket. A change of the ACLs closes the socket, so that no request keeps
 /// revoked permissions.
 pub(super) fn socket(context: Context, request: Request) -> Response {
-    let (handle, mut acls) = (context.handle.clone(), context.acls.clone());
+    let handle = context.handle.clone();
+    let mut acls = context.acls.clone();
     acls.take_changed();
     let logout = mezzo_master_relay::session_end(request.extensions());
     let end = async move {
@@ -37,7 +38,8 @@ pub(super) fn socket(context: Context, request: Request) -> Response {
     let is_confidential = Confidential::marks(request.extensions());
     let connection = Arc::new(request.extensions().clone());
     let methods = move |caller: &Caller, method: &str, params| {
-        let (context, caller) = (context.clone(), caller.clone());
+        let context = context.clone();
+        let caller = caller.clone();
         Ok(match method {
             "permission" => reply(std::future::ready(calls::permission(&caller, &parse(params)?))),
             "operator" => reply(calls::operator(context, caller, params)),

@@ -59,12 +59,15 @@ impl Masters {
         node: &NodeIdentity,
         announcements: watch::Receiver<BTreeMap<u64, Bytes>>,
     ) -> Self {
-        let (committed, dialled) = (Mutex::default(), Mutex::default());
-        let (own_record, addresses) = (node.record(), watch::Sender::default());
+        let committed = Mutex::default();
+        let dialled = Mutex::default();
+        let own_record = node.record();
+        let addresses = watch::Sender::default();
         let shared = Shared { own_record, peers, identity, committed, dialled, addresses };
         let masters = Self { shared: Arc::new(shared), announcements };
         for (node_id, address) in &node.initial_masters {
-            let (node_id, address) = (*node_id, address.clone());
+            let node_id = *node_id;
+            let address = address.clone();
             masters.learn(MasterRecord { node_id, address, ..MasterRecord::default() });
         }
         masters
@@ -170,7 +173,8 @@ impl Masters {
         if committed.records.get(node_id).is_none_or(|record| record.address != *address) {
             match self.shared.identity.endpoint(ServerKind::Master, address) {
                 Ok(first_endpoint) => {
-                    let (identity, address) = (self.shared.identity.clone(), address.clone());
+                    let identity = self.shared.identity.clone();
+                    let address = address.clone();
                     let attempts = AtomicUsize::new(0);
                     self.shared.peers.set_with(*node_id, move || {
                         let attempt = attempts.fetch_add(1, Ordering::Relaxed);

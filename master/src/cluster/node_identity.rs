@@ -64,9 +64,10 @@ impl NodeIdentity {
         let ip = flags.advertise_ip.unwrap_or(bound.ip());
         let bound = SocketAddr::new(ip, bound.port());
         let hostname = flags.hostname.clone().unwrap_or_else(|| bound.ip().to_string());
-        let address = match hostname.contains(':') {
-            true => format!("[{hostname}]:{}", bound.port()),
-            false => format!("{hostname}:{}", bound.port()),
+        let address = if hostname.contains(':') {
+            format!("[{hostname}]:{}", bound.port())
+        } else {
+            format!("{hostname}:{}", bound.port())
         };
         let stored = Log::node_id(store).map_err(NodeIdentityError::Log)?;
         let mut node = Self {
@@ -113,14 +114,13 @@ impl NodeIdentity {
         // `--initial-cluster`, it is a founder only if its node id is among the ids derived from
         // that list, because a master that joined later may be started with the flag too. Without
         // the flag, it is a founder only if it has no stored node id.
-        node.is_founder = match founders.is_empty() {
-            true => stored.is_none(),
-            false => founders.iter().any(|(founder, _)| *founder == node.node_id),
+        node.is_founder = if founders.is_empty() {
+            stored.is_none()
+        } else {
+            founders.iter().any(|(founder, _)| *founder == node.node_id)
         };
-        node.initial_masters = match founders.is_empty() {
-            true => vec![(node.node_id, node.address.clone())],
-            false => founders,
-        };
+        node.initial_masters =
+            if founders.is_empty() { vec![(node.node_id, node.address.clone())] } else { founders };
         Ok(node)
     }
 
@@ -137,7 +137,8 @@ impl NodeIdentity {
     #[cfg(test)]
     pub(crate) fn single_node() -> Self {
         let bound = SocketAddr::from(([127, 0, 0, 1], 5050));
-        let (address, hostname) = (bound.to_string(), bound.ip().to_string());
+        let address = bound.to_string();
+        let hostname = bound.ip().to_string();
         let initial_masters = vec![(1, address.clone())];
         let format = mezzo_master_core::NEWEST_FORMAT;
         Self {
@@ -153,9 +154,10 @@ impl NodeIdentity {
 
     /// Returns the initial raft voters; empty if the cluster already exists.
     pub(crate) fn founders(&self) -> Vec<u64> {
-        match self.is_founder {
-            true => self.initial_masters.iter().map(|(node_id, _)| *node_id).collect(),
-            false => Vec::new(),
+        if self.is_founder {
+            self.initial_masters.iter().map(|(node_id, _)| *node_id).collect()
+        } else {
+            Vec::new()
         }
     }
 }

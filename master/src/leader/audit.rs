@@ -97,7 +97,8 @@ pub(super) fn describe_subscription(call: &Call) -> String {
 fn log_launches(message: &MasterToAgent) {
     let log_launch = |framework: &Option<FrameworkInfo>, task: &[u8]| {
         let Ok(task) = TaskInfo::decode(task) else { return };
-        let (id, agent) = (&task.task_id.value, &task.agent_id.value);
+        let id = &task.task_id.value;
+        let agent = &task.agent_id.value;
         let principal = framework.as_ref().and_then(|info| info.principal.as_deref());
         let principal = principal.unwrap_or("-");
         let description = format!("LAUNCH task '{id}' on {agent}");
@@ -121,7 +122,8 @@ mod tests {
     /// interrupted calls are not rate-limited, so the framework could flood the log.
     #[test]
     fn closed_subscription_waits_for_its_outcome() {
-        let (mut audit, stream) = (Audit::default(), StreamId(1));
+        let mut audit = Audit::default();
+        let stream = StreamId(1);
         audit.input(&Input::Subscribe { stream, call: Box::default(), principal: None });
         audit.input(&Input::StreamClosed { stream });
         assert!(audit.subscribing.contains_key(&stream));

@@ -63,7 +63,8 @@ impl Confirmations {
         }
         self.next_token += 1;
         let readers = std::mem::take(&mut self.new_readers);
-        let (token, view_position) = (self.next_token, self.view_position);
+        let token = self.next_token;
+        let view_position = self.view_position;
         self.rounds.push_back(Round { token, view_position, confirmed: false, readers });
         Some(token)
     }
@@ -107,8 +108,8 @@ mod tests {
         };
         assert_eq!(confirmations.next_round(), None);
         confirmations.set_view_position(Position(3));
-        let (mut first, mut second) =
-            (add_reader(&mut confirmations), add_reader(&mut confirmations));
+        let mut first = add_reader(&mut confirmations);
+        let mut second = add_reader(&mut confirmations);
         assert_eq!((confirmations.next_round(), confirmations.next_round()), (Some(1), None));
         confirmations.set_view_position(Position(5));
         let mut third = add_reader(&mut confirmations);

@@ -116,9 +116,10 @@ impl Inbox {
             self.enqueue(message);
         }
         self.agents_next = !self.agents_next;
-        match self.agents_next {
-            true => self.next_agent_message().or_else(|| self.next_call()),
-            false => self.next_call().or_else(|| self.next_agent_message()),
+        if self.agents_next {
+            self.next_agent_message().or_else(|| self.next_call())
+        } else {
+            self.next_call().or_else(|| self.next_agent_message())
         }
     }
 
@@ -176,7 +177,8 @@ impl Inbox {
 
     /// Queues a message, or refuses it if its caller has too many waiting calls.
     fn enqueue(&mut self, message: Message) {
-        let (caller, bytes) = (self.caller_of(&message), bytes_of(&message));
+        let caller = self.caller_of(&message);
+        let bytes = bytes_of(&message);
         if bytes > 0 && self.waiting_bytes.usage(&caller) >= CALLER_BYTES_MAX {
             return refuse(message);
         }
@@ -280,7 +282,8 @@ mod tests {
         let (_handle, mut inbox) = Handle::new();
         let charge = Arc::new(Budget::new(0).charge(FREE_BYTES).expect("a small request"));
         let mut is_refused = |principal: &str| {
-            let (request, principal) = (RequestId(1), Some(principal.to_owned()));
+            let request = RequestId(1);
+            let principal = Some(principal.to_owned());
             let framework = FrameworkId::from(&v1::FrameworkId { value: "f".to_owned() });
             let input = Input::Teardown { request, principal, framework };
             let (answer, mut answered) = oneshot::channel::<Result<Answer, Refusal>>();
@@ -305,7 +308,8 @@ mod tests {
     async fn pauses_only_principal_whose_messages_to_an_agent_pile_up() {
         let (_handle, mut inbox) = Handle::new();
         let call = |principal: &str| {
-            let (request, principal) = (RequestId(1), Some(principal.to_owned()));
+            let request = RequestId(1);
+            let principal = Some(principal.to_owned());
             Message::Input(Input::Teardown { request, principal, framework: "f".into() })
         };
         for _ in 0..100 {

@@ -109,7 +109,8 @@ impl Leadership {
         metrics::register_connections(&metrics, shared.limiter.clone());
         let flag_values = Arc::new(flags.flag_values());
         let elected_time = clock.now().unix_secs_f64();
-        let (masters, versions_handle) = (replica.masters().clone(), handle.clone());
+        let masters = replica.masters().clone();
+        let versions_handle = handle.clone();
         let agent_keys = AgentKeys::default();
         let cluster = LeaderState {
             view: view.clone(),

@@ -73,7 +73,8 @@ fn parse(text: &str) -> Result<CallRates, String> {
             ));
         }
     }
-    let (qps, capacity) = (parsed.aggregate_default_qps, parsed.aggregate_default_capacity);
+    let qps = parsed.aggregate_default_qps;
+    let capacity = parsed.aggregate_default_capacity;
     rates.others = rate("aggregate_default_qps", qps, capacity)?;
     Ok(rates)
 }

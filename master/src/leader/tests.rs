@@ -39,7 +39,8 @@ fn leader(registry: &Registry) -> (Leader<SilentLog>, View) {
     let (core, state, view, metrics) = standby.lead(1, MasterInfo::default());
     let (statistics, _) = watch::channel(core.statistics());
     let (_handle, inbox) = Handle::new();
-    let (shared_view, meters) = (view.clone(), Meters::new(&metrics));
+    let shared_view = view.clone();
+    let meters = Meters::new(&metrics);
     let leader = Leader::begin((core, state), clock, SilentLog, view, statistics, inbox, meters);
     (leader.expect("begins"), shared_view)
 }

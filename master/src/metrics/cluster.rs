@@ -42,7 +42,8 @@ pub(crate) fn register_view(
             .gauge("master/operator_event_stream_subscribers", shared_view.subscribers() as f64);
         read_resources(&shared_view.totals(), readings);
     });
-    let (shared_view, shared_statistics) = (view.clone(), statistics.clone());
+    let shared_view = view.clone();
+    let shared_statistics = statistics.clone();
     let excluded = excluded_from_shares.clone();
     metrics.family_source(move |families| {
         let totals = shared_view.totals();
@@ -77,7 +78,8 @@ fn read_resources(totals: &Totals, readings: &mut Readings) {
         ("revocable_", &total.revocable, &used.revocable),
     ] {
         for name in RESOURCES {
-            let (total, used) = (amount(total, name), amount(used, name));
+            let total = amount(total, name);
+            let used = amount(used, name);
             readings.gauge(format!("master/{name}_{infix}total"), total);
             readings.gauge(format!("master/{name}_{infix}used"), used);
             // Avoid a division by zero.

@@ -34,7 +34,9 @@ struct Fixture {
 
 impl Fixture {
     fn new() -> Fixture {
-        let (metrics, clock, view) = (Metrics::new(), Clock::start(), View::default());
+        let metrics = Metrics::new();
+        let clock = Clock::start();
+        let view = View::default();
         let allocator = HierarchicalAllocator::new(AllocatorConfig::default());
         let allocator = Box::new(TimedAllocator::new(allocator, &metrics));
         let info = v1::MasterInfo { id: "m".to_owned(), ..v1::MasterInfo::default() };

@@ -214,7 +214,8 @@ impl Backup {
             }
             let key_length = u32::from_be_bytes(reader.array()?);
             let value_length = u32::from_be_bytes(reader.array()?);
-            let (key, value) = (reader.bytes(key_length)?, reader.bytes(value_length)?);
+            let key = reader.bytes(key_length)?;
+            let value = reader.bytes(value_length)?;
             let Some(Some(family)) = families.get(usize::from(family_index)) else {
                 return Err(reader.damaged("a record belongs to an unknown column family"));
             };

@@ -65,7 +65,8 @@ mod tests {
             at(unix_s).skip(&mut counters);
             (at(unix_s).term(3), counters.next_agent, counters.next_framework, counters.next_master)
         };
-        let (first, second) = (restored(1_800_000_000), restored(1_800_000_060));
+        let first = restored(1_800_000_000);
+        let second = restored(1_800_000_060);
         assert!(first.0 >= 1_800_000_000 && first.1 >= 1_800_000_000_000);
         assert_eq!((second.0 - first.0, second.1 - first.1), (60, 60_000));
         assert_eq!((first.1, first.3), (first.2, 10));

@@ -193,7 +193,8 @@ mod tests {
         let fixture = hex::decode(text.trim_end()).expect("hexadecimal digits");
         assert_eq!(stable_parts(&current), stable_parts(&fixture), "the backup format has changed");
 
-        let (file, new) = (dir.path().join("backup"), dir.path().join("new"));
+        let file = dir.path().join("backup");
+        let new = dir.path().join("new");
         fs::write(&file, fixture).expect("writes");
         restore(&file, &new, None).expect("restores");
         let restored = RegistryStore::open(&new).expect("opens").load().expect("reads");
@@ -205,8 +206,9 @@ mod tests {
     #[tokio::test]
     async fn restored_master_leads_and_reuses_no_ids() {
         let dir = tempfile::tempdir().expect("a directory");
-        let (old, new, file) =
-            (dir.path().join("old"), dir.path().join("new"), dir.path().join("backup"));
+        let old = dir.path().join("old");
+        let new = dir.path().join("new");
+        let file = dir.path().join("backup");
         let before =
             crate::registry::replica::lead_once(RegistryStore::open(&old).expect("opens")).await;
         let mut bytes = Vec::new();

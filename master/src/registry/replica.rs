@@ -176,7 +176,9 @@ impl Replica {
         let masters = Masters::new(peers, identity.clone(), node, log.peer_metadata());
         masters.replace(&registry);
         let membership = MembershipRequests::new(log.clone());
-        let (node_id, leader, stepping_down) = (node.node_id, None, false);
+        let node_id = node.node_id;
+        let leader = None;
+        let stepping_down = false;
         Ok((
             Self { node_id, log, events, store, masters, membership, leader, stepping_down },
             registry,
@@ -219,11 +221,12 @@ impl Replica {
         loop {
             self.publish_leader(role);
             // The timeout cannot lose an event, because `recv` is cancel-safe.
-            let event = match self.stepping_down {
-                false => self.events.recv().await,
-                true => tokio::time::timeout(TRANSFER_TIMEOUT, self.events.recv())
+            let event = if self.stepping_down {
+                tokio::time::timeout(TRANSFER_TIMEOUT, self.events.recv())
                     .await
-                    .map_err(|_| ReplicaError::StepDownTimeout)?,
+                    .map_err(|_| ReplicaError::StepDownTimeout)?
+            } else {
+                self.events.recv().await
             };
             match event {
                 Some(LogEvent::Leader { term }) => return Ok(term),

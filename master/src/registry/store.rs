@@ -486,7 +486,8 @@ mod tests {
                 format!("{family} {}", key.escape_ascii())
             })
         });
-        let (uuid, node_id) = (r"\x01".repeat(16), r"\x00".repeat(7) + r"\x01");
+        let uuid = r"\x01".repeat(16);
+        let node_id = r"\x00".repeat(7) + r"\x01";
         let expected = [
             "agents a",
             "frameworks f",

@@ -10,9 +10,10 @@ impl View {
     pub(crate) fn framework_state(&self, id: &str) -> Option<FrameworkState> {
         let state = self.state.lock();
         let facts = &state.framework(id)?.facts;
-        match facts.connected {
-            true => Some(FrameworkState::Connected),
-            false => (!facts.recovered).then_some(FrameworkState::Disconnected),
+        if facts.connected {
+            Some(FrameworkState::Connected)
+        } else {
+            (!facts.recovered).then_some(FrameworkState::Disconnected)
         }
     }
 

@@ -220,7 +220,8 @@ impl FrameworkEntry {
             object.text("principal", principal);
         }
         object.field("resources", |out| {
-            let (allocated, offered) = (self.allocated.total(), self.offered.total());
+            let allocated = self.allocated.total();
+            let offered = self.offered.total();
             let held = Resources::from_unsorted(allocated.iter().chain(offered.iter()));
             legacy::resources(out, &held);
         });

@@ -162,7 +162,8 @@ impl<'a, T: Entry> Selection<'a, T> {
 
     /// Encodes the page. `visible_part` returns the part of an entry that the caller may see.
     fn encode(self, mut visible_part: impl FnMut(&T) -> T) -> EncodedPage<'a> {
-        let (mut list, mut scratch) = (Vec::new(), Vec::new());
+        let mut list = Vec::new();
+        let mut scratch = Vec::new();
         let mut last = None;
         for (count, (key, entries)) in self.entries.into_iter().enumerate() {
             if count == self.size || list.len() >= PAGE_BYTES {

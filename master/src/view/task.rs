@@ -46,9 +46,10 @@ fn status_to_store(status: &v1::TaskStatus) -> Cow<'_, v1::TaskStatus> {
         None => Cow::Borrowed(status),
         Some(_) => Cow::Owned(v1::TaskStatus { data: None, ..status.clone() }),
     };
-    match without_data.encoded_len() <= STATUS_BYTES_MAX {
-        true => without_data,
-        false => Cow::Owned(truncated_status(status)),
+    if without_data.encoded_len() <= STATUS_BYTES_MAX {
+        without_data
+    } else {
+        Cow::Owned(truncated_status(status))
     }
 }
 

@@ -101,7 +101,8 @@ mod tests {
     #[test]
     fn subtracting_everything_returns_to_zero() {
         let mut sums = Sums::default();
-        let (agent, task) = (parse("cpus:8;mem:64;ports:[1-9]"), parse("cpus:0.1;ports:[1-1]"));
+        let agent = parse("cpus:8;mem:64;ports:[1-9]");
+        let task = parse("cpus:0.1;ports:[1-1]");
         let mut revocable: Resource = agent.iter().next().expect("one").clone();
         revocable.revocable = true;
         let volume =

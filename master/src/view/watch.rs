@@ -219,7 +219,8 @@ impl View {
             // Take events for the next batch until it reaches the limit on count or size. The size
             // of an event covers its data and its encodings, which all stay in memory; the size
             // also counts against `KEPT_BYTES`.
-            let (mut cells, mut bytes) = (Vec::new(), 0);
+            let mut cells = Vec::new();
+            let mut bytes = 0;
             while cells.len() < BATCH_EVENTS && bytes < TAKEN_BYTES {
                 let Some(cell) = rest.next() else { break };
                 bytes += cell.excess_bytes;
@@ -355,9 +356,10 @@ impl Watch {
             parts.put(part);
         }
         let body = parts.finish();
-        match body.bytes <= SINGLE_CHUNK_BYTES_MAX {
-            true => ChunkedBody { bytes: body.bytes, parts: vec![body.concat()] },
-            false => body,
+        if body.bytes <= SINGLE_CHUNK_BYTES_MAX {
+            ChunkedBody { bytes: body.bytes, parts: vec![body.concat()] }
+        } else {
+            body
         }
     }
 
@@ -421,7 +423,8 @@ impl Watch {
             let from = retained.batches.partition_point(|batch| batch.end() <= self.next);
             retained.batches.range(from..).cloned().collect()
         };
-        let (mut pieces, mut taken_bytes) = (Vec::new(), 0);
+        let mut pieces = Vec::new();
+        let mut taken_bytes = 0;
         for batch in batches {
             if taken_bytes >= TAKEN_BYTES && !pieces.is_empty() {
                 return Ok(pieces);

@@ -22,7 +22,8 @@ pub(crate) fn get(records: &Records, namespace: &Namespace, key: &str) -> Option
 }
 
 pub(crate) fn list(records: &Records, namespace: &Namespace, list: &List) -> Response {
-    let (root, prefix) = (namespace.entry(""), namespace.entry(&list.prefix));
+    let root = namespace.entry("");
+    let prefix = namespace.entry(&list.prefix);
     let (page, more) = records.page(&prefix, &namespace.entry(&list.after));
     let entries =
         page.into_iter().filter_map(|record| to_entry(record.key.strip_prefix(&root)?, record));
@@ -78,9 +79,10 @@ pub(crate) fn write(
         }
     });
     let changes = changes.chain(lease).chain([revision]).collect();
-    match essential {
-        true => records.commit_with(Some(Allowance::Essential), namespace.principal, changes)?,
-        false => records.commit(namespace.principal, changes)?,
+    if essential {
+        records.commit_with(Some(Allowance::Essential), namespace.principal, changes)?;
+    } else {
+        records.commit(namespace.principal, changes)?;
     }
     Ok(Response { version, ..Response::default() })
 }

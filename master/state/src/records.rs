@@ -118,7 +118,8 @@ impl Records {
 
     /// Returns the first page of [`scan`](Self::scan), and whether more records follow.
     pub(crate) fn page<'a>(&'a self, prefix: &'a str, after: &str) -> (Vec<&'a StateRecord>, bool) {
-        let (mut page, mut bytes) = (Vec::new(), 0);
+        let mut page = Vec::new();
+        let mut bytes = 0;
         for record in self.scan(prefix, after) {
             if bytes >= PAGE_BYTES {
                 return (page, true);
@@ -171,7 +172,8 @@ impl Records {
         principal: &str,
         records: Vec<StateRecord>,
     ) -> Result<(), StateError> {
-        let (principal, command) = (Principal::non_empty(principal), PutState { records });
+        let principal = Principal::non_empty(principal);
+        let command = PutState { records };
         let bytes = command.encoded_len();
         check_commit_size(bytes)?;
         self.check_growth(&principal, &command.records)?;

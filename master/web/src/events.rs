@@ -103,7 +103,8 @@ impl Event {
     /// Describes an agent whose previous state was `before`. Returns `None` if there is nothing to
     /// report.
     pub fn of_agent(agent: &dyn Agent, before: Option<AgentState>) -> Option<Self> {
-        let (hostname, state) = (&agent.info().hostname, agent.state());
+        let hostname = &agent.info().hostname;
+        let state = agent.state();
         let severity = match state {
             _ if before == Some(state) => return None,
             AgentState::Recovering => return None,

@@ -149,9 +149,10 @@ impl Feeds {
                 results.send_replace(Some(Arc::new(content)));
             }
             sleep((duration * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)).await;
-            match query.is_sampled() {
-                true => timeout(PAUSE_MAX, outdated).await.unwrap_or_default(),
-                false => outdated.await,
+            if query.is_sampled() {
+                timeout(PAUSE_MAX, outdated).await.unwrap_or_default();
+            } else {
+                outdated.await;
             }
             let _turn = self.turns.acquire(principal.clone(), 1).await;
             let mut update_time = self.update_time.lock().await;
@@ -167,11 +168,13 @@ impl Feeds {
     }
 
     fn computation(&self, key: &Key) -> impl FnOnce() -> Computed + use<> {
-        let (source, key) = (Arc::clone(&self.source), Arc::clone(key));
+        let source = Arc::clone(&self.source);
+        let key = Arc::clone(key);
         move || {
             let (viewer, query) = &*key;
             // Subscribe first, so that no change during the computation is missed.
-            let (outdated, started) = (source.cluster.next_change(), thread_cpu_time());
+            let outdated = source.cluster.next_change();
+            let started = thread_cpu_time();
             let content = Reader::new(&source, viewer).read(query);
             Computed { content, duration: thread_cpu_time().saturating_sub(started), outdated }
         }

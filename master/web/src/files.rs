@@ -50,9 +50,10 @@ pub fn serve_file(method: &Method, path: &str, accepts_gzip: bool) -> Option<Res
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
         (header::REFERRER_POLICY, "same-origin"),
     ];
-    Some(match accepts_gzip {
-        true => (headers, [(header::CONTENT_ENCODING, "gzip")], compressed).into_response(),
-        false => (headers, PLAIN.get(name)?.as_slice()).into_response(),
+    Some(if accepts_gzip {
+        (headers, [(header::CONTENT_ENCODING, "gzip")], compressed).into_response()
+    } else {
+        (headers, PLAIN.get(name)?.as_slice()).into_response()
     })
 }
 

@@ -113,9 +113,12 @@ impl<'a> Reader<'a> {
     }
 
     fn totals(&self) -> &Totals {
-        self.totals.get_or_init(|| match self.viewer.sees_all() {
-            true => self.cluster.totals(),
-            false => self.totals_of(&self.cluster.agents()),
+        self.totals.get_or_init(|| {
+            if self.viewer.sees_all() {
+                self.cluster.totals()
+            } else {
+                self.totals_of(&self.cluster.agents())
+            }
         })
     }
 
@@ -137,16 +140,18 @@ impl<'a> Reader<'a> {
     }
 
     fn tasks_on(&self, agent: &dyn Agent) -> usize {
-        match self.viewer.sees_all() {
-            true => agent.task_count(),
-            false => self.visible_tasks().by_agent.get(agent.id()).copied().unwrap_or(0),
+        if self.viewer.sees_all() {
+            agent.task_count()
+        } else {
+            self.visible_tasks().by_agent.get(agent.id()).copied().unwrap_or(0)
         }
     }
 
     fn tasks_of(&self, framework: &dyn Framework) -> usize {
-        match self.viewer.sees_all() {
-            true => framework.task_count(),
-            false => self.visible_tasks().by_framework.get(framework.id()).copied().unwrap_or(0),
+        if self.viewer.sees_all() {
+            framework.task_count()
+        } else {
+            self.visible_tasks().by_framework.get(framework.id()).copied().unwrap_or(0)
         }
     }
 

@@ -110,9 +110,11 @@ impl Tab {
             .max_frame_size(Some(REQUEST_BYTES_MAX))
             .max_message_size(Some(REQUEST_BYTES_MAX));
         let mut socket = WebSocketStream::from_raw_socket(stream, Role::Server, Some(config)).await;
-        let (opened, mut messages) = (Instant::now(), TokenBucket::default());
+        let opened = Instant::now();
+        let mut messages = TokenBucket::default();
         let mut last_sent = opened;
-        let (mut largest, mut _write_buffer) = (0, None);
+        let mut largest = 0;
+        let mut _write_buffer = None;
         loop {
             // All arms are cancel-safe.
             let outgoing = tokio::select! {

@@ -30,7 +30,8 @@ impl Source {
         cluster: impl Cluster + 'static,
         masters: impl Fn() -> Masters + Send + Sync + 'static,
     ) -> Arc<Self> {
-        let (cluster, masters) = (Box::new(cluster), Box::new(masters));
+        let cluster = Box::new(cluster);
+        let masters = Box::new(masters);
         Arc::new(Self {
             name,
             cluster,

@@ -164,7 +164,8 @@ fn nesting_is_bounded() {
 fn last_value_of_required_enum_wins() {
     // Two encodings of a `Resource` named "p": `known` has type SCALAR, and `unknown` has the
     // undefined type 99.
-    let (known, unknown) = ("0a0170 1000", "0a0170 1063");
+    let known = "0a0170 1000";
+    let unknown = "0a0170 1063";
     assert!(decode_checked::<crate::v1::Resource>(&unhex(&format!("{unknown} {known}"))).is_ok());
     assert_missing::<crate::v1::Resource>(&unhex(&format!("{known} {unknown}")), &["type"]);
 }
@@ -255,7 +256,9 @@ fn merges_only_singular_fields_at_every_depth() {
     let text = |value: &str| field(1, value.as_bytes());
     let twice = [text("old"), text("new")].concat();
     let unknown = field(900, b"?").repeat(2);
-    let (resource, executor, limits) = (4, 5, 15);
+    let resource = 4;
+    let executor = 5;
+    let limits = 15;
     let sent = [
         twice.clone(),
         field(executor, &field(1, &text("old"))),

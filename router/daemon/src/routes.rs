@@ -109,9 +109,10 @@ impl Routes {
                 app.rule(key).is_none_or(|named| !named.backends.contains(backend))
             });
         }
-        match app.rules.is_empty() {
-            true => self.current.remove(id),
-            false => self.current.insert(id.clone(), app),
+        if app.rules.is_empty() {
+            self.current.remove(id);
+        } else {
+            self.current.insert(id.clone(), app);
         };
         self.publish(id);
     }

@@ -42,9 +42,12 @@ impl Server {
         let admin_address = SocketAddr::new(flags.admin_ip, flags.admin_port);
         let mut sockets = Sockets::new(inherited, manager);
         // After a change of the flags, a socket on the earlier IP address could block its port.
-        sockets.retain_inherited(|address| match address.port() == flags.admin_port {
-            true => address == admin_address,
-            false => address.ip() == flags.ip,
+        sockets.retain_inherited(|address| {
+            if address.port() == flags.admin_port {
+                address == admin_address
+            } else {
+                address.ip() == flags.ip
+            }
         });
         let mut listen = |ip, port, flag| {
             let address = SocketAddr::new(ip, port);
@@ -136,14 +139,10 @@ fn open_work_dir(path: &Path) -> Result<PathBuf, RouterError> {
 }
 
 fn open_access_log(path: &Path) -> Result<AccessLog, RouterError> {
-    let log = match path == Path::new("-") {
-        true => AccessLog::new(io::stderr()),
-        false => File::options()
-            .create(true)
-            .append(true)
-            .mode(0o640)
-            .open(path)
-            .and_then(AccessLog::new),
+    let log = if path == Path::new("-") {
+        AccessLog::new(io::stderr())
+    } else {
+        File::options().create(true).append(true).mode(0o640).open(path).and_then(AccessLog::new)
     };
     log.map_err(|source| RouterError::AccessLog { path: path.to_owned(), source })
 }

@@ -126,7 +126,8 @@ impl Listener {
                 for bytes in messages {
                     env.with_local_frame(FRAME_CAPACITY, |env| -> Result<bool> {
                         let message = self.parse(env, class, bytes)?;
-                        let (add, signature) = (jni_str!("add"), jni_sig!("(Ljava/lang/Object;)Z"));
+                        let add = jni_str!("add");
+                        let signature = jni_sig!("(Ljava/lang/Object;)Z");
                         Ok(env.call_method(&list, add, signature, &[(&message).into()])?.z()?)
                     })?;
                 }
@@ -147,7 +148,8 @@ impl Listener {
             self.classes.insert(name, entry);
         }
         let (class, signature) = &self.classes[name];
-        let (parse, signature) = (jni_str!("parseFrom"), signature.method_signature());
+        let parse = jni_str!("parseFrom");
+        let signature = signature.method_signature();
         let bytes = env.byte_array_from_slice(bytes)?;
         Ok(env.call_static_method(class, parse, signature, &[JValue::Object(&bytes)])?.l()?)
     }

@@ -139,9 +139,10 @@ impl<S: Default + Send + Sync + 'static> Driver<S> {
     /// before, as Mesos does.
     pub(crate) fn stop(&self) -> Status {
         self.transition(Status::Running, Status::Stopped);
-        match self.transition(Status::Aborted, Status::Stopped) {
-            true => Status::Aborted,
-            false => self.status(),
+        if self.transition(Status::Aborted, Status::Stopped) {
+            Status::Aborted
+        } else {
+            self.status()
         }
     }
 

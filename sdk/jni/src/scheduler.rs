@@ -125,7 +125,8 @@ pub fn decline_offer<'a>(
     filters: JObject,
 ) -> JObject<'a> {
     send(env, &this, |env| {
-        let (offer_ids, filters) = (vec![message(env, offer)?], optional(env, filters)?);
+        let offer_ids = vec![message(env, offer)?];
+        let filters = optional(env, filters)?;
         Ok(Call { decline: Some(call::Decline { offer_ids, filters }), ..of_type(Type::Decline) })
     })
 }
@@ -196,7 +197,8 @@ pub fn send_framework_message<'a>(
     data: JObject,
 ) -> JObject<'a> {
     send(env, &this, |env| {
-        let (executor_id, agent_id) = (message(env, executor)?, message(env, agent)?);
+        let executor_id = message(env, executor)?;
+        let agent_id = message(env, agent)?;
         let message = call::Message { executor_id, agent_id, data: bytes(env, data)?.into() };
         Ok(Call { message: Some(message), ..of_type(Type::Message) })
     })

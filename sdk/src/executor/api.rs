@@ -53,9 +53,10 @@ impl link::Api for Api {
     }
 
     fn liveness(event: &Event) -> Liveness {
-        match event.r#type == Some(event::Type::Heartbeat as i32) {
-            true => Liveness::Heartbeat,
-            false => Liveness::Alive,
+        if event.r#type == Some(event::Type::Heartbeat as i32) {
+            Liveness::Heartbeat
+        } else {
+            Liveness::Alive
         }
     }
 

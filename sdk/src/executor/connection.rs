@@ -84,9 +84,10 @@ impl Connection {
             };
             let Some(recovery_timeout) = self.recovery_timeout.filter(|_| !shutdown_requested)
             else {
-                let reason = match shutdown_requested {
-                    true => "the agent requested a shutdown and disconnected".to_owned(),
-                    false => format!("{reason}, and the framework has checkpointing disabled"),
+                let reason = if shutdown_requested {
+                    "the agent requested a shutdown and disconnected".to_owned()
+                } else {
+                    format!("{reason}, and the framework has checkpointing disabled")
                 };
                 if self.shut_down(shutdown_requested).await.is_none() {
                     return;

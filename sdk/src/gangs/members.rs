@@ -22,7 +22,8 @@ impl Members {
 
     /// Returns the kills that a status update calls for.
     pub(super) fn update(&mut self, status: &v1::TaskStatus) -> Vec<Call> {
-        let (id, state) = (&status.task_id.value, status.state());
+        let id = &status.task_id.value;
+        let state = status.state();
         if !is_terminal(state) && state != v1::TaskState::TaskUnknown {
             return Vec::new();
         }

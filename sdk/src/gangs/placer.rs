@@ -151,7 +151,8 @@ impl Placer {
         };
         tasks.iter().for_each(|task| self.view.claim(task));
         self.counter += 1;
-        let (id, offers) = (format!("gang-{}", self.counter), self.fallback.take_for(&tasks));
+        let id = format!("gang-{}", self.counter);
+        let offers = self.fallback.take_for(&tasks);
         self.calls.push_back(commit(id.clone(), self.view.role().to_owned(), tasks.clone()));
         self.in_flight
             .insert(id, Attempt { number, place, tasks, offers, denials: BTreeMap::new() });

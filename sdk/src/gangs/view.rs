@@ -109,7 +109,9 @@ impl View {
     /// Yields the agents in random order, so that frameworks rarely choose the same agent. The
     /// shuffle is lazy, because most placements look at few agents.
     pub(super) fn shuffled(&mut self) -> impl Iterator<Item = &v1::Offer> {
-        let (agents, order, random) = (&self.agents, &mut self.order, &mut self.random);
+        let agents = &self.agents;
+        let order = &mut self.order;
+        let random = &mut self.random;
         (0..order.len()).rev().filter_map(move |last| {
             order.swap(last, (random.next_u64() % (last as u64 + 1)) as usize);
             Some(&agents.get(&order[last])?.offer)

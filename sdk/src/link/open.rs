@@ -111,7 +111,8 @@ impl Finder {
         let mut best_error: Option<ConnectError> = None;
         let mut redirect = None;
         let mut unreachable = UnreachableAddresses::default();
-        let (detector, transport) = (self.detector.clone(), self.transport);
+        let detector = self.detector.clone();
+        let transport = self.transport;
         let mut dialer =
             Dialer::new(move |address| Connection::open(detector.target(&address), transport));
         while let Some((address, connection)) = dialer.next(&mut self.search).await {

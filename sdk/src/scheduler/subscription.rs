@@ -82,14 +82,15 @@ impl Subscription {
     #[expect(deprecated, reason = "frameworks without MULTI_ROLE still use `role`")]
     fn roles(&self) -> Vec<String> {
         let multi_role = v1::framework_info::capability::Type::MultiRole as i32;
-        match self
+        if self
             .framework
             .capabilities
             .iter()
             .any(|capability| capability.r#type == Some(multi_role))
         {
-            true => self.framework.roles.clone(),
-            false => vec![self.framework.role.clone().unwrap_or_else(|| "*".to_owned())],
+            self.framework.roles.clone()
+        } else {
+            vec![self.framework.role.clone().unwrap_or_else(|| "*".to_owned())]
         }
     }
 }

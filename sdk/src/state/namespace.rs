@@ -128,7 +128,8 @@ impl Namespace {
         names: Vec<Name>,
         removed: Vec<String>,
     ) -> Result<(), StateError> {
-        let (mut names, mut removed) = (names.into_iter(), removed.into_iter());
+        let mut names = names.into_iter();
+        let mut removed = removed.into_iter();
         while names.len() + removed.len() > 0 {
             let publish = Publish {
                 framework_id: framework.value.clone(),

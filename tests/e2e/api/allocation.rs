@@ -55,7 +55,8 @@ async fn constraints_filter_offers_and_explain_gives_reason() {
     let connected = Scheduler::connect(cluster.address(), picky()).await;
     let (calls, mut events) = connected.expect("the framework should subscribe");
     let offers = next_offers(&mut events).await;
-    let (framework, agent) = (&offers[0].framework_id.value, &offers[0].agent_id.value);
+    let framework = &offers[0].framework_id.value;
+    let agent = &offers[0].agent_id.value;
     let domain = offers[0].domain.clone();
     assert_eq!(
         domain,

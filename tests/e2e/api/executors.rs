@@ -92,8 +92,9 @@ impl TestFramework {
         id: &str,
         behavior: &str,
     ) {
-        let (executor_info, id, behavior) =
-            (executor_info.clone(), id.to_owned(), behavior.to_owned());
+        let executor_info = executor_info.clone();
+        let id = id.to_owned();
+        let behavior = behavior.to_owned();
         self.waiting.push_back(Box::new(move |agent| {
             let info =
                 v1::TaskInfo { executor: Some(executor_info), ..task(&id, &behavior, agent) };
@@ -546,7 +547,8 @@ async fn executor_api_works_over_grpc() {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     let (calls, mut stream) = opened.expect("the executor should subscribe");
-    let (mut results, mut events) = (Vec::new(), Vec::new());
+    let mut results = Vec::new();
+    let mut events = Vec::new();
     while results.is_empty() || events.len() < 2 {
         match next_message(&mut stream).await.expect("the stream should have another message") {
             connect_response::Message::Result(result) => results.push(result),
@@ -577,7 +579,8 @@ async fn executor_api_works_over_grpc() {
     status.set_state(TaskState::TaskFailed);
     good.update = Some(call::Update { status });
     calls.send(request(3, &good)).await.expect("the call should be sent");
-    let (mut acknowledged, mut answered) = (false, false);
+    let mut acknowledged = false;
+    let mut answered = false;
     while !(acknowledged && answered) {
         match next_message(&mut stream).await.expect("the stream should have another message") {
             connect_response::Message::Result(result) => {

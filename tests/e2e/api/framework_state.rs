@@ -50,7 +50,8 @@ async fn lease_and_writes_survive_killed_and_frozen_leaders() {
         for round in 0..6 {
             // Each write names the previous version, so a lost or repeated write ends in a
             // conflict.
-            let (lease, batch) = (lease.clone(), Batch::new().put_if("counter", "", version));
+            let lease = lease.clone();
+            let batch = Batch::new().put_if("counter", "", version);
             let write = tokio::spawn(async move { lease.write(batch).await });
             match (round, signal) {
                 (3, Signal::SIGKILL) => masters.signal_and_wait(leader, signal),

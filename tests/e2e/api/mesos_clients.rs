@@ -47,7 +47,8 @@ impl<'a> OldClient<'a> {
         let call = json!({"framework_id": self.framework, "type": kind, field: body}).to_string();
         let headers = [JSON, ("Mesos-Stream-Id", self.stream_id.as_str())];
         let response = request(self.cluster, "POST", SCHEDULER, &headers, call.as_bytes());
-        let (code, text) = (response.code, response.body());
+        let code = response.code;
+        let text = response.body();
         assert_eq!(code, 202, "{kind}: {text}");
     }
 
@@ -109,7 +110,8 @@ fn legacy_client_sees_same_responses_as_from_mesos() {
     let first = client.until("TASK_STARTING");
     assert!(first["container_status"]["executor_pid"].is_number(), "{first}");
     client.until("TASK_RUNNING");
-    let (master, agent) = (cluster.address(), cluster.agent_address());
+    let master = cluster.address();
+    let agent = cluster.agent_address();
     let frameworks = request_json(master, "GET", "/frameworks");
     assert_eq!(frameworks["frameworks"][0]["offer_constraints"], constraints);
     let id = offer["agent_id"]["value"].as_str().expect("the id should be a string");
@@ -172,7 +174,8 @@ fn unsupported_call_returns_501_regardless_of_accept_header() {
         (cluster.address(), PROTOBUF, &unknown_call[..], "99"),
     ] {
         let response = request_to(address, "POST", "/api/v1", &[content_type, accept_header], body);
-        let (code, text) = (response.code, response.body());
+        let code = response.code;
+        let text = response.body();
         assert!(code == 501 && text.contains(reason), "{code}: {text}");
     }
     let supported_call = br#"{"type":"GET_HEALTH"}"#;

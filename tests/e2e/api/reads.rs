@@ -252,15 +252,17 @@ fn subscribers_receive_events_in_json_protobuf_and_grpc() {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     for mut stream in streams {
         let is_json = stream.header("content-type") == Some("application/json");
-        let (mut decoder, mut mirror) = (Decoder::new(1 << 20), Mirror::default());
+        let mut decoder = Decoder::new(1 << 20);
+        let mut mirror = Mirror::default();
         while !mirror.has_state("db", TaskState::TaskKilled) {
             decoder.push(&stream.chunk());
             while let Some(record) =
                 decoder.next_record().expect("the stream should be valid RecordIO")
             {
-                mirror.apply(match is_json {
-                    true => mezzo_proto::json::from_slice(&record).expect("the JSON should parse"),
-                    false => Event::decode(record).expect("the event should decode"),
+                mirror.apply(if is_json {
+                    mezzo_proto::json::from_slice(&record).expect("the JSON should parse")
+                } else {
+                    Event::decode(record).expect("the event should decode")
                 });
             }
         }

@@ -47,7 +47,8 @@ async fn users_see_and_do_only_what_acls_allow() -> Result<()> {
     let open = |headers: &[(&str, &str)]| Tab::open(cluster.address(), "", headers);
     assert_fails(open(&[]), "401");
     assert_fails(open(&[OPS, ("Origin", "http://other.example")]), "403");
-    let (mut ops, mut bob) = (open(&[OPS])?, open(&[BOB])?);
+    let mut ops = open(&[OPS])?;
+    let mut bob = open(&[BOB])?;
     let tasks = ops.start("window", window("tasks"))?;
     ops.until(tasks, |update| update["total"] == 0)?;
 

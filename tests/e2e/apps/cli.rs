@@ -65,7 +65,8 @@ fn assert_contains(text: &str, fragment: &str) {
 
 #[test]
 fn image_is_served_and_a_broken_version_rolls_back() {
-    let (fixture, registry) = (Fixture::start(), Registry::start().unwrap());
+    let fixture = Fixture::start();
+    let registry = Registry::start().unwrap();
     let image = registry.push_busybox("web", "", &[]).unwrap();
     let script = "mkdir /www; hostname > /www/index.html; exec httpd -f -h /www";
     let created = fixture.try_cli(&format!("app create web --image {image} -p 80 --instances 3 --route web.localhost --wait -- {script}"));

@@ -130,7 +130,8 @@ fn traefik_3_serves_the_routes_of_apps() {
 fn prometheus_discovers_instances_and_scrapes_scheduler() {
     let fixture = Fixture::start();
     fixture.deploy(&web_server("/web", 2, "visitors 21\n"));
-    let (scheduler, directory) = (fixture.marathon.address(), fixture.cluster.directory());
+    let scheduler = fixture.marathon.address();
+    let directory = fixture.cluster.directory();
     let config = json!({
         "global": { "scrape_interval": "1s" },
         "scrape_configs": [{

@@ -66,7 +66,8 @@ fn apps_return_with_their_volumes_after_interrupt_and_crash() {
         )
         .expect("the image should be pushed");
     let directory = tempfile::tempdir().expect("a temporary directory should be created");
-    let (data, file) = (directory.path().join("data"), directory.path().join("marathon.json"));
+    let data = directory.path().join("data");
+    let file = directory.path().join("marathon.json");
     std::fs::write(&file, resident_app().to_string()).expect("the write should succeed");
     let run = |line: &str| {
         succeeded(&output(&mut mezzo(&Vec::from_iter(line.split(' ')))).expect("mezzo should run"))

@@ -54,7 +54,8 @@ fn full_leader_hands_over_and_full_cluster_stays_readable() -> Result<()> {
     fixture.mezzo(&["service", "create", EXAMPLE, "--profile=dev", "--set=runtime=host", "--wait"]);
 
     let first = masters.leader()?;
-    let (follower, successor) = ((first + 1) % 3, (first + 2) % 3);
+    let follower = (first + 1) % 3;
+    let successor = (first + 2) % 3;
     disks[follower].fill()?;
     disks[first].fill()?;
     masters.wait("the master with space to lead", |masters| {

@@ -21,7 +21,8 @@ pub(super) fn cgi_server(script: &str) -> String {
 
 /// Runs the script of an app's [`cgi_server`], without the router.
 fn run_script(port: &Value, query: &str) -> String {
-    let (address, path) = (format!("127.0.0.1:{port}"), format!("/cgi-bin/run?{query}"));
+    let address = format!("127.0.0.1:{port}");
+    let path = format!("/cgi-bin/run?{query}");
     wait("the script", || http_request(&address, "localhost", "GET", &path, "").ok()).body
 }
 

@@ -43,8 +43,8 @@ fn app_is_created_filtered_changed_and_removed() {
     );
 
     // A client that does not know the key `mezzo` writes the app back.
-    let (app, tasks) =
-        (fixture.get("/v2/apps/shop/web")["app"].take(), fixture.task_ids("/shop/web"));
+    let app = fixture.get("/v2/apps/shop/web")["app"].take();
+    let tasks = fixture.task_ids("/shop/web");
     assert_eq!((&app["tasksRunning"], app.get("mezzo")), (&json!(2), None));
     fixture.expect(422, "PUT", "/v2/apps/shop/web", &app);
     fixture.expect(200, "PUT", "/v2/apps/shop/web?partialUpdate=false", &app);
@@ -74,7 +74,8 @@ fn invalid_requests_change_nothing() {
     let malformed = http_request(address, address, "POST", "/v2/apps", "{")
         .expect("the scheduler should respond");
     assert_eq!(malformed.status, 400);
-    let (good, bad) = (sleeper("good", 1), with(sleeper("bad", 1), json!({ "cpus": "many" })));
+    let good = sleeper("good", 1);
+    let bad = with(sleeper("bad", 1), json!({ "cpus": "many" }));
     for (method, path, body, field) in [
         ("POST", "/v2/apps", bad.clone(), "/cpus"),
         ("PUT", "/v2/apps", json!([good, bad]), "/(1)/cpus"),

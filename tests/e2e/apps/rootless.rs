@@ -25,8 +25,8 @@ impl Home {
     fn create() -> Home {
         let home = tempfile::tempdir().expect("a temporary directory should be created");
         for name in ["mezzo", "mezzo-launcher"] {
-            let (from, to) =
-                (binary(name).expect("the binary should be built"), home.path().join(name));
+            let from = binary(name).expect("the binary should be built");
+            let to = home.path().join(name);
             fs::hard_link(&from, &to)
                 .or_else(|_| fs::copy(&from, &to).map(drop))
                 .expect("the binary should be copied");
@@ -38,7 +38,8 @@ impl Home {
     }
 
     fn shell(&self, user: u32, line: &str) -> Command {
-        let (mut command, home) = (Command::new("/bin/sh"), self.0.path());
+        let mut command = Command::new("/bin/sh");
+        let home = self.0.path();
         command.args(["-c", line]).uid(user).gid(user).current_dir(home).env_clear();
         command.env("HOME", home).env("PATH", format!("{}:/usr/bin:/bin", home.display()));
         command
@@ -147,7 +148,8 @@ fn master_hides_its_files_from_other_processes_of_its_user() {
 #[test]
 fn root_is_warned_about_other_users() {
     let directory = tempfile::tempdir().expect("a temporary directory should be created");
-    let (data, banner) = (directory.path().join("data"), directory.path().join("banner"));
+    let data = directory.path().join("data");
+    let banner = directory.path().join("banner");
     let stderr = File::create(&banner).expect("the file should be created");
     let _dev = Dev::spawn(mezzo(&["dev", "--data-dir"]).arg(data).stderr(stderr));
     let banner = fs::read_to_string(banner).expect("the file should be readable");

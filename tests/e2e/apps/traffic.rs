@@ -126,7 +126,8 @@ fn route_belongs_to_one_group_and_ends_with_its_apps() {
 
 #[test]
 fn routers_without_master_avoid_a_reused_port() -> anyhow::Result<()> {
-    let (mut fixture, exits) = (Fixture::start(), tempfile::tempdir()?);
+    let mut fixture = Fixture::start();
+    let exits = tempfile::tempdir()?;
     let standby = Marathon::start(fixture.cluster.address(), &[])?;
     fixture.deploy(&mortal_app(1, exits.path()));
     wait("the route of the standby", || routed(standby.router_address(), HOST));

@@ -46,7 +46,8 @@ impl Attack {
     }
 
     async fn until_agent_shows(&mut self, path: &str, text: &str) {
-        let (cluster, agent) = (&self.cluster, self.cluster.agent_address());
+        let cluster = &self.cluster;
+        let agent = self.cluster.agent_address();
         let shows = || cluster.get(agent, path).is_ok_and(|page| page.contains(text));
         self.probe.until_seen(&format!("{path} to show {text}"), shows).await;
     }

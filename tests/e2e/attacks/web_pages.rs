@@ -28,7 +28,8 @@ struct HttpRequest {
 
 impl HttpRequest {
     fn read(stream: TcpStream) -> std::io::Result<Self> {
-        let (mut head, mut reader) = (String::new(), BufReader::new(stream));
+        let mut head = String::new();
+        let mut reader = BufReader::new(stream);
         while !head.ends_with("\r\n\r\n") && reader.read_line(&mut head)? > 0 {}
         Ok(Self { head, reader })
     }
@@ -78,8 +79,8 @@ fn rebinding_site(page: String, target: String) -> SocketAddr {
         }
         let mut daemon = TcpStream::connect(&target)?;
         daemon.write_all(http_request.head.as_bytes())?;
-        let (mut daemon_reader, mut browser) =
-            (daemon.try_clone()?, http_request.reader.get_ref().try_clone()?);
+        let mut daemon_reader = daemon.try_clone()?;
+        let mut browser = http_request.reader.get_ref().try_clone()?;
         std::thread::spawn(move || std::io::copy(&mut daemon_reader, &mut browser));
         let copied = std::io::copy(&mut http_request.reader, &mut daemon);
         // Shutting down both halves also ends the thread that copies the other direction.
@@ -229,7 +230,8 @@ fn daemons_reject_unknown_host_header() {
         ..Options::default()
     };
     let cluster = Cluster::start(options).expect("the cluster should start");
-    let (master, agent) = (cluster.address(), cluster.agent_address());
+    let master = cluster.address();
+    let agent = cluster.agent_address();
     for (address, host, code) in [
         (master, "m1.example:5050", 200),
         (master, "evil.example", 403),

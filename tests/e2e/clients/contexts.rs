@@ -42,7 +42,8 @@ impl User {
 
 #[test]
 fn run_takes_masters_role_and_user_from_context() {
-    let (cluster, user) = (Cluster::start(Options::default()).unwrap(), User::new());
+    let cluster = Cluster::start(Options::default()).unwrap();
+    let user = User::new();
     user.run(&format!("context set test --master {} --role shop --user nobody", cluster.address()));
     user.run("context use test");
     assert_eq!(user.run("run -- id -un"), "nobody\n");
@@ -119,7 +120,8 @@ fn concurrent_changes_lose_no_context() {
 #[test]
 fn invalid_file_is_reported_and_kept() {
     let user = User::new();
-    let (path, text) = (user.0.path().join("file"), "contexts: { a: { tls_ca: ca.pem } }");
+    let path = user.0.path().join("file");
+    let text = "contexts: { a: { tls_ca: ca.pem } }";
     fs::write(&path, text).unwrap();
     for command in ["ps", "context set b --master m:1"] {
         user.assert_fails(&format!("MEZZO_CONTEXTS_FILE=file {command}"), "unknown field `tls_ca`");

@@ -10,8 +10,8 @@ use crate::framework::{Probe, task};
 /// Runs a command that has to succeed, and returns its output.
 pub(crate) fn mezzo(cluster: &Cluster, arguments: &[&str]) -> String {
     let output = cluster.mezzo(arguments).expect("mezzo should run");
-    let (stdout, stderr) =
-        (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{arguments:?}: {stdout}{stderr}{}", cluster.logs());
     format!("{stdout}{stderr}")
 }

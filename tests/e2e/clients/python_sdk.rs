@@ -28,8 +28,8 @@ fn python(arguments: &[&str]) -> String {
 fn python_with_env(variables: &[(&str, String)], arguments: &[&str]) -> String {
     let variables = variables.iter().map(|(name, value)| (name, value));
     let output = output(command(arguments).envs(variables)).expect("Python should run");
-    let (out, err) =
-        (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let out = String::from_utf8_lossy(&output.stdout);
+    let err = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{out}{err}");
     format!("{out}{err}")
 }

@@ -18,8 +18,8 @@ fn example(name: &str, arguments: &[&str]) -> String {
     let mut command = Command::new(program);
     let output =
         output(command.args(arguments).env("USER", "root")).expect("the command should run");
-    let (out, err) =
-        (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let out = String::from_utf8_lossy(&output.stdout);
+    let err = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{name} {arguments:?}: {out}{err}");
     out.into_owned()
 }
@@ -172,8 +172,8 @@ pub(crate) fn run_executor_example(cluster: &Cluster, transport: &str) {
     command.args([cluster.address(), "0.1", "0.2"]);
     command.envs([("USER", "root"), ("SLEEPERS_TRANSPORT", transport)]);
     let output = output(&mut command).expect("the command should run");
-    let (out, err) =
-        (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let out = String::from_utf8_lossy(&output.stdout);
+    let err = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{out}{err}");
     for n in 0..2 {
         assert!(out.contains(&format!("sleeper.{n}: TASK_RUNNING")), "{out}{err}");

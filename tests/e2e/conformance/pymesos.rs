@@ -21,8 +21,8 @@ fn run(name: &str, arguments: &[&str]) {
         python("pymesos-0.3.15", &script("install.sh")).expect("pymesos should be installed");
     let output =
         Command::new(python).arg(script(name)).args(arguments).output().expect("Python should run");
-    let (stdout, stderr) =
-        (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{stdout}{stderr}");
     assert!(stdout.contains("all went as it should"), "{stdout}{stderr}");
 }
@@ -42,8 +42,8 @@ fn executor_runs_tasks_and_exchanges_messages() {
     let resources = "cpus:4;mem:1024;disk:1024;ports:[31000-31009]".to_owned();
     let cluster = Cluster::start(Options { resources, ..Options::default() })
         .expect("the cluster should start");
-    let (master, agent) =
-        (Wiretap::in_front_of(cluster.address()), Wiretap::in_front_of(cluster.agent_address()));
+    let master = Wiretap::in_front_of(cluster.address());
+    let agent = Wiretap::in_front_of(cluster.agent_address());
     run("executors.py", &[master.address(), agent.address()]);
     transcript::check("executors-scheduler", &master.traffic());
     transcript::check("executors-executor", &agent.traffic());
@@ -54,8 +54,8 @@ fn operator_calls_succeed() {
     let resources = "cpus:4;mem:1024;disk:1024;ports:[31000-31009]".to_owned();
     let cluster = Cluster::start(Options { resources, ..Options::default() })
         .expect("the cluster should start");
-    let (master, agent) =
-        (Wiretap::in_front_of(cluster.address()), Wiretap::in_front_of(cluster.agent_address()));
+    let master = Wiretap::in_front_of(cluster.address());
+    let agent = Wiretap::in_front_of(cluster.agent_address());
     run("operators.py", &[master.address(), agent.address()]);
     transcript::check("operators-master", &master.traffic());
     transcript::check("operators-agent", &agent.traffic());

@@ -105,9 +105,8 @@ fn coverage_of(message: &DynamicMessage) -> BTreeSet<(String, i32)> {
         let number = value.as_enum_number().unwrap_or_default();
         (field.name().to_owned(), number)
     });
-    let covered = covered.map(|(name, number)| match required.contains(&(name.clone(), number)) {
-        true => (name, number),
-        false => (name, 0),
+    let covered = covered.map(|(name, number)| {
+        if required.contains(&(name.clone(), number)) { (name, number) } else { (name, 0) }
     });
     covered.collect()
 }

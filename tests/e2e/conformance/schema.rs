@@ -108,7 +108,8 @@ fn without<'a>(lines: &'a [String], excluded: &[String]) -> Vec<&'a str> {
 
 #[test]
 fn has_all_mesos_fields_and_enum_values() {
-    let (mesos, mezzo) = (Tables::of_mesos(), Tables::of_mezzo());
+    let mesos = Tables::of_mesos();
+    let mezzo = Tables::of_mezzo();
     assert!(
         mesos.fields.len() > 1200 && mesos.values.len() > 400,
         "the tables of Mesos' fields and enum values are incomplete"
@@ -126,7 +127,8 @@ fn has_all_mesos_fields_and_enum_values() {
 
 #[test]
 fn additions_are_listed_and_use_reserved_numbers() {
-    let (mesos, mezzo) = (Tables::of_mesos(), Tables::of_mezzo());
+    let mesos = Tables::of_mesos();
+    let mezzo = Tables::of_mezzo();
     let mut added = without(&mezzo.fields, &mesos.fields);
     added.extend(without(&mezzo.values, &mesos.values));
     let names = |lines: &[String]| -> BTreeSet<String> {
@@ -159,14 +161,16 @@ fn fields_are_declared_in_the_order_of_mesos() {
         let mut orders: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for line in lines {
             let mut columns = line.split('\t');
-            let (message, number) = (columns.next().unwrap_or(""), columns.next().unwrap_or(""));
+            let message = columns.next().unwrap_or("");
+            let number = columns.next().unwrap_or("");
             if number.parse::<i32>().is_ok_and(|number| number < FIRST_EXTENSION_NUMBER) {
                 orders.entry(message.to_owned()).or_default().push(number.to_owned());
             }
         }
         orders
     };
-    let (mesos, mezzo) = (Tables::of_mesos(), Tables::of_mezzo());
+    let mesos = Tables::of_mesos();
+    let mezzo = Tables::of_mezzo();
     let mezzo_orders = by_message(&mezzo.fields);
     let different: Vec<_> = by_message(&mesos.fields)
         .into_iter()

@@ -31,7 +31,8 @@ impl Wiretap {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port should be free");
         let address = listener.local_addr().expect("the socket should have an address").to_string();
         let recording = Recording::default();
-        let (shared_recording, daemon) = (Arc::clone(&recording), daemon.to_owned());
+        let shared_recording = Arc::clone(&recording);
+        let daemon = daemon.to_owned();
         // This thread accepts connections until the process exits.
         std::thread::spawn(move || {
             for client in listener.incoming().flatten() {
@@ -61,7 +62,8 @@ fn relay(client: &TcpStream, upstream: &TcpStream, recording: &Recording) {
     for (mut from, mut to, from_client) in
         [(clone(client), clone(upstream), true), (clone(upstream), clone(client), false)]
     {
-        let (recording, pending_calls) = (Arc::clone(recording), Arc::clone(&pending_calls));
+        let recording = Arc::clone(recording);
+        let pending_calls = Arc::clone(&pending_calls);
         std::thread::spawn(move || {
             let mut received = Vec::new();
             let mut buffer = [0; 64 * 1024];

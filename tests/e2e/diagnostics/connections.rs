@@ -29,7 +29,8 @@ fn finds_wrong_clock() -> Result<()> {
 
 #[test]
 fn finds_faults_of_certificates() -> Result<()> {
-    let (certificates, foreign) = (Certificates::new(), Certificates::new());
+    let certificates = Certificates::new();
+    let foreign = Certificates::new();
     let agent = ["agent", "--ebpf=off", "--hostname=a7.example"];
     doctor_at(0, &agent, &certificates.flags_for("agent"))?.assert(
         "certificate",
@@ -58,7 +59,8 @@ fn finds_faults_of_certificates() -> Result<()> {
 
 #[test]
 fn finds_master_that_requires_tls_or_is_down() -> Result<()> {
-    let (certificates, mut masters) = (Certificates::new(), Masters::prepare(1)?);
+    let certificates = Certificates::new();
+    let mut masters = Masters::prepare(1)?;
     masters.start(0, &certificates.flags_for("master").each_ref().map(String::as_str))?;
     let address = masters.addresses();
     let check = || doctor(&[], &["marathon", "--master", &address]);

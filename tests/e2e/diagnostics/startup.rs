@@ -34,7 +34,8 @@ fn wrong_name_in_certificate_stops_only_a_new_agent() -> Result<()> {
 
 #[test]
 fn master_and_scheduler_report_missing_name_in_certificate() -> Result<()> {
-    let (certificates, mut masters) = (Certificates::new(), Masters::prepare(1)?);
+    let certificates = Certificates::new();
+    let mut masters = Masters::prepare(1)?;
     let wrong = certificates.flags_for("agent");
     let wrong = wrong.each_ref().map(String::as_str);
     let error = masters.startup_error(0, &[], &wrong)?;

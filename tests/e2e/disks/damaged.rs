@@ -40,7 +40,8 @@ async fn task_survives_work_dir_faults() {
 /// rejects the agent. The agent must keep its task until the master of the original cluster
 /// returns.
 fn check_other_cluster_is_refused(cluster: &mut Cluster) {
-    let (work_dir, moved_dir) = (cluster.master_work_dir(), cluster.directory().join("away"));
+    let work_dir = cluster.master_work_dir();
+    let moved_dir = cluster.directory().join("away");
     cluster.kill_master().expect("the master should be killed");
     fs::rename(&work_dir, &moved_dir).expect("the rename should succeed");
     cluster.start_master().expect("the master of a new cluster should start");
@@ -142,8 +143,8 @@ fn rejects_and_preserves_store_with_newer_format() {
         open()
             .write_and_sync(Batch::new().put("later", "key", "value"))
             .expect("the store should be writable");
-        let (work_arg, runtime_dir) =
-            (path_string(&work_dir), path_string(&cluster.directory().join("run")));
+        let work_arg = path_string(&work_dir);
+        let runtime_dir = path_string(&cluster.directory().join("run"));
         let mut start_args = vec![daemon, "--port=0", "--work-dir", &work_arg];
         if daemon == "agent" {
             let agent_flags = ["--master=127.0.0.1:5050", "--resources=cpus:1;mem:64;disk:64"];

@@ -87,7 +87,8 @@ async fn agent_without_free_inodes_rejects_launches_until_freed() {
     cluster.set_agent_flags(&["--disk-watch-interval", "100ms", "--disk-reserve=0"]);
     cluster.start_master().expect("the master should start");
     cluster.start_agent().expect("the agent should start");
-    let (mut probe, agent) = (Probe::connect(&cluster).await, cluster.agent_address());
+    let mut probe = Probe::connect(&cluster).await;
+    let agent = cluster.agent_address();
     let page = |path| cluster.get(agent, path).expect("GET should succeed");
     let fill = "i=0; while :; do i=$((i+1)); true > $i || sleep 0.01; done 2>&-";
     // The kernel charges the task for its cached inodes, which exceed the default memory of a test
@@ -336,7 +337,8 @@ async fn repaired_master_keeps_cluster() {
 #[tokio::test]
 async fn rejects_work_dir_of_another_daemon() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
-    let (master, agent) = (cluster.master_work_dir(), cluster.agent_work_dir());
+    let master = cluster.master_work_dir();
+    let agent = cluster.agent_work_dir();
     let start = |daemon: &str, work_dir: &Path| {
         let runtime = cluster.directory().join("other-run").display().to_string();
         let work_dir = work_dir.display().to_string();

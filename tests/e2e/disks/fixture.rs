@@ -130,7 +130,8 @@ impl Fixture {
 
 fn gauge(cluster: &Cluster, name: &str, label: &str) -> Option<f64> {
     let metrics = cluster.get(cluster.agent_address(), "/metrics").ok()?;
-    let (name, label) = (format!("mezzo_{name}{{"), format!("=\"{label}\""));
+    let name = format!("mezzo_{name}{{");
+    let label = format!("=\"{label}\"");
     let line = metrics.lines().find(|line| line.starts_with(&name) && line.contains(&label))?;
     line.rsplit(' ').next()?.parse().ok()
 }

@@ -18,7 +18,8 @@ pub(crate) fn program(name: &str) -> Result<PathBuf> {
 
 #[test]
 fn v1_examples_finish_their_tasks() -> Result<()> {
-    let (scheduler, executor) = (program("example-scheduler")?, program("example-executor")?);
+    let scheduler = program("example-scheduler")?;
+    let executor = program("example-executor")?;
     let cluster = Cluster::start(Options::default())?;
     // Like the example's default URL, this URL has no host.
     let url = format!("http://{}/api/v1/scheduler", cluster.address().replace("127.0.0.1", ""));

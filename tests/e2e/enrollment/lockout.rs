@@ -74,9 +74,12 @@ fn agent_token(master: &Machine, user: &Machine) -> Result<String> {
 #[test]
 fn removed_user_loses_certificate_session_token_and_streams() -> Result<()> {
     let mut cluster = JoinedCluster::init(&[])?;
-    let (follower, agent) = (cluster.add_master()?, cluster.add_agent()?);
-    let (ann, new_laptop) = (cluster.add_user("ann", ADMIN)?, cluster.machine()?);
-    let (first, urls) = (&cluster.first, metrics_urls(&[&cluster.first], &agent));
+    let follower = cluster.add_master()?;
+    let agent = cluster.add_agent()?;
+    let ann = cluster.add_user("ann", ADMIN)?;
+    let new_laptop = cluster.machine()?;
+    let first = &cluster.first;
+    let urls = metrics_urls(&[&cluster.first], &agent);
     let certificate = Curl::with_certificate(&ann, Holder::User)?;
     urls.iter().try_for_each(|url| certificate.wait_for("200", url))?;
     let task = deploy(&ann, "web")?;
@@ -133,7 +136,8 @@ fn removed_user_loses_certificate_session_token_and_streams() -> Result<()> {
 #[test]
 fn removed_machines_are_disconnected_and_refused() -> Result<()> {
     let mut cluster = JoinedCluster::init(&[])?;
-    let (second, mut agent) = (cluster.add_master()?, cluster.add_agent()?);
+    let second = cluster.add_master()?;
+    let mut agent = cluster.add_agent()?;
     let first = &cluster.first;
     let roster = url(first, "5050/cluster/v1/roster");
     let (browser, key) = open_session(&second, Holder::Admin, first)?;
@@ -159,7 +163,8 @@ fn removed_machines_are_disconnected_and_refused() -> Result<()> {
 
     // The same name can join again.
     agent.kill();
-    let (token, name) = (cluster.token(&["agent"])?.parse()?, agent.ip().to_string());
+    let token = cluster.token(&["agent"])?.parse()?;
+    let name = agent.ip().to_string();
     let names = mezzo_enrollment::Machine { hosts: vec![name.clone()], name };
     let own = [(Holder::Agent, directory(&agent, Holder::Agent)?)];
     block_on(&agent, async || mezzo_enrollment::join(&token, Some(&names), &[], &own).await)?;
@@ -170,7 +175,8 @@ fn removed_machines_are_disconnected_and_refused() -> Result<()> {
 fn removal_survives_restart_without_masters_and_restore() -> Result<()> {
     let mut cluster = JoinedCluster::init(&[])?;
     let token = cluster.token(&["agent"])?;
-    let (mut agent, ann) = (cluster.join(&token)?, cluster.add_user("ann", ADMIN)?);
+    let mut agent = cluster.join(&token)?;
+    let ann = cluster.add_user("ann", ADMIN)?;
     let first = &mut cluster.first;
     let backup = first.directory().join("backup").display().to_string();
     let work_dir = first.master_work_dir().display().to_string();

@@ -47,9 +47,11 @@ fn assert_cluster_works(user: &Machine, task: &str) -> Result<()> {
 fn tasks_survive_three_renewals_and_change_of_leader() -> Result<()> {
     let mut cluster = JoinedCluster::init(&["--certificate-lifetime", &format!("{LIFETIME_S}s")])?;
     // The tokens of the agent and the user name only the first master.
-    let (agent, ann) = (cluster.add_agent()?, cluster.add_user("ann", ADMIN)?);
+    let agent = cluster.add_agent()?;
+    let ann = cluster.add_user("ann", ADMIN)?;
     let task = deploy(&ann, "web")?;
-    let (second, third) = (cluster.add_master()?, cluster.add_master()?);
+    let second = cluster.add_master()?;
+    let third = cluster.add_master()?;
     let first_expiry = unix_time() + LIFETIME_S;
     let mut masters = [cluster.first, second, third];
 
@@ -77,7 +79,8 @@ fn tasks_survive_three_renewals_and_change_of_leader() -> Result<()> {
 
 /// Replaces a certificate with an old certificate that expires now.
 fn expire(ca: &Ca, directory: &Directory) -> Result<()> {
-    let (subject, path) = (directory.enrollment()?.subject, directory.path().join("cert.pem"));
+    let subject = directory.enrollment()?.subject;
+    let path = directory.path().join("cert.pem");
     let key = KeyPair::from_pem(&fs::read_to_string(directory.path().join("key.pem"))?)?;
     let certified =
         Certified { principal: subject.holder.principal(&subject.name), hosts: subject.hosts };
@@ -89,7 +92,8 @@ fn expire(ca: &Ca, directory: &Directory) -> Result<()> {
 fn cluster_returns_after_all_certificates_have_expired() -> Result<()> {
     let mut cluster = JoinedCluster::init(&[])?;
     let token = cluster.token(&["agent"])?;
-    let (mut agent, first) = (cluster.join(&token)?, &mut cluster.first);
+    let mut agent = cluster.join(&token)?;
+    let first = &mut cluster.first;
     let task = deploy(first, "web")?;
     first.stop()?;
     agent.kill();

@@ -37,7 +37,8 @@ fn wait_for_silent_masters(client: &Machine, count: usize) -> Result<()> {
 #[test]
 fn reset_stops_tasks_gracefully_and_keeps_volumes() -> Result<()> {
     let mut cluster = JoinedCluster::init(&[])?;
-    let (mut agent, first) = (cluster.add_agent()?, &cluster.first);
+    let mut agent = cluster.add_agent()?;
+    let first = &cluster.first;
     // The task needs longer than the agent's default grace period.
     let script = "trap 'touch data/stopping; sleep 4; echo saved >data/file; exit' TERM; \
                   touch data/started; while :; do sleep 1; done";
@@ -83,7 +84,8 @@ fn reset_stops_tasks_gracefully_and_keeps_volumes() -> Result<()> {
 fn masters_leave_without_breaking_the_quorum_and_become_agents() -> Result<()> {
     let mut cluster = JoinedCluster::init(&[])?;
     let token = cluster.token(&["agent"])?;
-    let (mut second, mut third) = (cluster.add_master()?, cluster.add_master()?);
+    let mut second = cluster.add_master()?;
+    let mut third = cluster.add_master()?;
     let first = &mut cluster.first;
     third.stop()?;
     wait_for_silent_masters(first, 1)?;

@@ -16,10 +16,13 @@ use super::{Curl, assert_contains, block_on, directory, unix_time, url, wait_unt
 #[test]
 fn refuses_bad_tokens_and_false_masters() -> Result<()> {
     let mut cluster = JoinedCluster::init(&[])?;
-    let (newcomer, first) = (cluster.machine()?, &cluster.first);
+    let newcomer = cluster.machine()?;
+    let first = &cluster.first;
     let create = |ttl| anyhow::Ok(cluster.token(&["agent", "--ttl", ttl])?.parse::<Token>()?);
-    let (expired, created) = (create("1s")?, unix_time());
-    let (valid, revoked) = (create("1h")?, create("1h")?);
+    let expired = create("1s")?;
+    let created = unix_time();
+    let valid = create("1h")?;
+    let revoked = create("1h")?;
     first.run(&["cluster", "token", "revoke", &revoked.secret.id()])?;
     wait_until_after(created)?;
 
@@ -79,8 +82,10 @@ fn used_token_repeats_only_its_own_join() -> Result<()> {
 #[test]
 fn agent_cannot_join_or_register_as_another_machine() -> Result<()> {
     let cluster = JoinedCluster::init(&[])?;
-    let (token, first) = (cluster.token(&["agent"])?.parse()?, &cluster.first);
-    let (hostname, own) = (first.ip().to_string(), Directory::new(first.directory().join("own")));
+    let token = cluster.token(&["agent"])?.parse()?;
+    let first = &cluster.first;
+    let hostname = first.ip().to_string();
+    let own = Directory::new(first.directory().join("own"));
     let directories = [(Holder::Agent, own.clone())];
     let machine = |host: &str| mezzo_enrollment::Machine {
         name: "a1".to_owned(),
@@ -135,7 +140,8 @@ fn only_administrators_manage_the_cluster() -> Result<()> {
 fn new_machine_takes_the_address_of_a_gone_agent() -> Result<()> {
     let mut cluster = JoinedCluster::init(&[])?;
     let token = cluster.token(&["agent"])?;
-    let (mut machine, first) = (cluster.join(&token)?, &cluster.first);
+    let mut machine = cluster.join(&token)?;
+    let first = &cluster.first;
     let old_id = first.rows(&["agents"])?[0]["agent_id"].as_str().unwrap().to_owned();
     let old_key = directory(&machine, Holder::Agent)?;
     machine.power_off()?;

@@ -45,7 +45,8 @@ fn assert_warned(output: &Output, fragment: &str) {
 
 #[test]
 fn debug_waits_for_a_slow_reader_and_readers_of_the_log_report_the_gap() -> Result<()> {
-    let (fixture, registry) = (Fixture::with_small_logs()?, Registry::start()?);
+    let fixture = Fixture::with_small_logs()?;
+    let registry = Registry::start()?;
     let tools = format!("--image={}", registry.push_busybox("tools", "", &[])?);
     let flood = format!("head -c {FLOOD_BYTES} /dev/zero");
     let script = format!("{TICK}; {flood}; touch written; cat");
@@ -114,7 +115,8 @@ fn output_that_the_log_could_not_take_is_reported() -> Result<()> {
 fn cp_fails_instead_of_leaving_a_wrong_copy() -> Result<()> {
     let fixture = Fixture::start("-- sleep 1000");
     let sandbox = fixture.cluster.sandboxes().pop().context("the task should have a sandbox")?;
-    let (path, remote) = (sandbox.join("data"), format!("box:{}/data", sandbox.display()));
+    let path = sandbox.join("data");
+    let remote = format!("box:{}/data", sandbox.display());
     let file = File::create(&path)?;
     file.set_len(FLOOD_BYTES as u64)?;
     file.set_modified(std::time::UNIX_EPOCH)?;

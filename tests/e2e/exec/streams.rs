@@ -12,7 +12,8 @@ use crate::memory::heap_kib;
 
 #[test]
 fn pipes_carry_binary_data_and_their_end() {
-    let (fixture, data) = (Fixture::start("-i -- wc -c"), random_bytes());
+    let fixture = Fixture::start("-i -- wc -c");
+    let data = random_bytes();
     assert!(fixture.pipe(&data, &["exec", "-i", "box", "cat"]).stdout == data);
     assert_eq!(succeeded(&fixture.pipe(&data, &["attach", "-i", "box"])), data.len().to_string());
     assert_eq!(succeeded(&fixture.pipe(b"abc\n", &["run", "-i", "--", "cat"])), "abc");
@@ -51,7 +52,8 @@ fn check_slow_reader(mib: u64) {
             .parse()
             .expect("the kernel should count the bytes")
     };
-    let (cluster, client_pid) = (&fixture.cluster, client.id().cast_signed());
+    let cluster = &fixture.cluster;
+    let client_pid = client.id().cast_signed();
     let pids = [cluster.master_pid(), cluster.agent_pid(), cluster.launcher(), Some(client_pid)];
     let memory = || pids.map(|pid| pid.and_then(heap_kib).expect("the process should run"));
     let stdout = client.stdout.as_mut().expect("stdout should be piped");
@@ -59,7 +61,8 @@ fn check_slow_reader(mib: u64) {
         copy(&mut stdout.by_ref().take(bytes), &mut sink()).expect("the output should arrive")
     };
 
-    let (mut total, before) = (read(1), memory());
+    let mut total = read(1);
+    let before = memory();
     for _ in 0..(mib << 20) / PORTION_BYTES {
         // The pause makes the reader slow. Without backpressure, the output would pile up during
         // it.

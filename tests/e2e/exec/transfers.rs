@@ -93,7 +93,9 @@ fn port_forward_reaches_an_unpublished_port_until_the_task_ends() -> Result<()> 
     let mut first = TcpStream::connect(address)?;
     first.write_all(b"x")?;
     first.read_exact(&mut [0])?;
-    let (second, data, mut echo) = (TcpStream::connect(address)?, random_bytes(), Vec::new());
+    let second = TcpStream::connect(address)?;
+    let data = random_bytes();
+    let mut echo = Vec::new();
     std::thread::scope(|scope| {
         scope.spawn(|| (&second).write_all(&data).and(second.shutdown(Shutdown::Write)));
         (&second).read_to_end(&mut echo)

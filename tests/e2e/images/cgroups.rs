@@ -8,11 +8,10 @@ use super::Fixture;
 #[test]
 fn container_sees_its_own_limits() {
     let fixture = Fixture::start(&["--pids-limit=77"]);
-    let files = match Path::new("/sys/fs/cgroup/cgroup.controllers").exists() {
-        true => "memory.max cpu.max pids.max",
-        false => {
-            "memory/memory.limit_in_bytes cpu/cpu.cfs_quota_us cpu/cpu.cfs_period_us pids/pids.max"
-        }
+    let files = if Path::new("/sys/fs/cgroup/cgroup.controllers").exists() {
+        "memory.max cpu.max pids.max"
+    } else {
+        "memory/memory.limit_in_bytes cpu/cpu.cfs_quota_us cpu/cpu.cfs_period_us pids/pids.max"
     };
     let script = format!("cd /sys/fs/cgroup; cat {files} | xargs");
     let limits = fixture.shell(&["--mem=300", "--cpus=1.5", "--user=app"], &script);

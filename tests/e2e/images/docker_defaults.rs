@@ -26,7 +26,8 @@ fn environment_has_host_name_and_terminal() {
     let env = |flags: &[&str]| {
         fixture.mezzo(&[&["run", "--image", &fixture.busybox], flags, &["--", "env"]].concat())
     };
-    let (plain, host) = (env(&[]), fixture.shell(&[], "hostname"));
+    let plain = env(&[]);
+    let host = fixture.shell(&[], "hostname");
     assert!(plain.contains(&format!("HOSTNAME={host}\n")) && !plain.contains("TERM="), "{plain}");
     let own = env(&["--docker-option=tty", "--docker-option=hostname=box"]);
     assert!(own.contains("HOSTNAME=box") && own.contains("TERM=xterm"), "{own}");

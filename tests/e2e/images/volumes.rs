@@ -81,10 +81,8 @@ fn host_paths_must_be_allowed_by_the_agent() {
         host_path("config")
     )]);
 
-    let (data, config) = (
-        format!("{}:/srv/data", host_path("data")),
-        format!("{}:/etc/app.conf:ro", host_path("config/file")),
-    );
+    let data = format!("{}:/srv/data", host_path("data"));
+    let config = format!("{}:/etc/app.conf:ro", host_path("config/file"));
     let script = "touch /srv/data/new; ! echo 2>/dev/null >/etc/app.conf && cat /etc/app.conf";
     assert_eq!(fixture.shell(&["-v", &data, "-v", &config], script), "setting");
     assert_eq!(fs::metadata(host_path("data/new")).expect("the path should exist").uid(), 0);
@@ -155,7 +153,8 @@ fn link_cannot_redirect_a_volume_to_the_root_directory() {
 fn later_mount_of_the_host_is_not_writable_in_a_read_only_volume() -> anyhow::Result<()> {
     const NONE: Option<&str> = None;
     let host = tempfile::tempdir()?;
-    let (volume, late) = (host.path(), host.path().join("late"));
+    let volume = host.path();
+    let late = host.path().join("late");
     // Share the mount, as systemd does with all mounts of the host.
     mount(NONE, volume, Some("tmpfs"), MsFlags::empty(), Some("mode=755"))?;
     let attack = || {
@@ -191,7 +190,8 @@ fn later_mount_of_the_host_is_not_writable_in_a_read_only_volume() -> anyhow::Re
 #[test]
 fn host_path_cannot_show_the_processes_of_the_host() {
     let host = tempfile::tempdir().expect("a temporary directory should be created");
-    let (chroot, proc) = (host.path().display(), host.path().join("proc"));
+    let chroot = host.path().display();
+    let proc = host.path().join("proc");
     fs::create_dir(&proc).expect("the directory should be created");
     fs::set_permissions(&host, fs::Permissions::from_mode(0o755)).expect("chmod should succeed");
     let fixture = Fixture::start(&[&format!("--allowed-host-paths={chroot}:ro,/proc:ro")]);

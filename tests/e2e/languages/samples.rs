@@ -14,7 +14,9 @@ fn survives_change_of_leader(sample: &str) -> Result<()> {
     let readme = std::fs::read_to_string(samples.join("README.md"))?;
     let row = readme.lines().find(|line| line.starts_with(&format!("| `{sample}`")));
     let cells = Vec::from_iter(row.context("the README has no row for the sample")?.split('`'));
-    let (directory, build, run) = (samples.join(sample), cells[3], cells[5]);
+    let directory = samples.join(sample);
+    let build = cells[3];
+    let run = cells[5];
     let built = bash_with_downloads().args(["-c", build]).current_dir(&directory).status()?;
     ensure!(built.success(), "`{build}` ended with {built}");
 

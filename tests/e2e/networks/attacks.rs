@@ -43,7 +43,8 @@ fn task_cannot_spoof_sniff_or_take_an_address() -> Result<()> {
 fn task_cannot_reach_services_on_the_loopback_of_the_host() -> Result<()> {
     let fixture = Fixture::start(&[SUBNET]);
     let _public = TcpListener::bind("0.0.0.0:9000")?;
-    let (master, agent) = (fixture.cluster.address(), fixture.cluster.agent_address());
+    let master = fixture.cluster.address();
+    let agent = fixture.cluster.agent_address();
     let script = format!(
         "for host in 127.0.0.1 127.0.0.11 {GATEWAY}; do for address in {master} {agent} :9000; do
             if bash -c \": </dev/tcp/$host/${{address#*:}}\"; then echo $host$address; fi

@@ -55,7 +55,8 @@ fn expect_lookups(files: &[String]) {
 
 #[test]
 fn agent_restart_fails_no_lookup_even_without_a_master() -> Result<()> {
-    let (directory, registry) = (tempfile::tempdir()?, Registry::start()?);
+    let directory = tempfile::tempdir()?;
+    let registry = Registry::start()?;
     cni::define(&directory, &json!({}), "portmap")?;
     let image = registry.push_busybox("musl", ADD_MUSL, &["--config.cmd=sh"])?;
     let configs = format!("--network-cni-config-dir={}", directory.path().display());

@@ -31,7 +31,8 @@ fn dev_cluster_publishes_nginx_on_loopback() -> anyhow::Result<()> {
     let mut dev = Dev(command.env("MEZZO_IMAGE_DISK_HEADROOM", "0").spawn()?);
     cluster.set_master(first_line(&mut dev.0)?.trim().trim_start_matches("ready "));
     // Bind `dev` again, so that it stops before the fixture removes its directory.
-    let (fixture, dev) = (Fixture { cluster }, dev);
+    let fixture = Fixture { cluster };
+    let dev = dev;
 
     fixture.mezzo(&["run", "-d", "--name", "web", "--image", &image, "-p", "8000:80"]);
     assert_eq!(page("127.0.0.1:8000"), "welcome\n");

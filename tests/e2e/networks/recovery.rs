@@ -41,7 +41,8 @@ fn releases_the_network_of_a_task_that_ended_while_the_agent_was_down() -> anyho
 
 #[test]
 fn two_agents_share_a_machine() {
-    let (first, second) = (Fixture::start(&[]), Fixture::start(&[]));
+    let first = Fixture::start(&[]);
+    let second = Fixture::start(&[]);
     assert_ne!(first.serve("a", &["-p", "31080:80"]), second.serve("b", &["-p", "31081:80"]));
     second.assert_refused(&["-p", "31080:80"], "31080");
     assert_eq!([page("127.0.0.1:31080"), page("127.0.0.1:31081")], ["a", "b"]);

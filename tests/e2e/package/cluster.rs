@@ -28,7 +28,8 @@ pub(super) fn wait_for(machine: &mut Machine, line: &str) -> Result<()> {
 fn init_and_join_start_the_units() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let package = dist(1, directory.path());
-    let (mut first, mut second) = (boot_with(&package)?, boot_with(&package)?);
+    let mut first = boot_with(&package)?;
+    let mut second = boot_with(&package)?;
     first.connect(&second)?;
 
     first.run_ok(&["systemctl", "start", MARATHON]);
@@ -71,7 +72,8 @@ fn init_and_join_start_the_units() -> Result<()> {
 fn reset_disables_the_units_and_keeps_volumes() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let package = dist(1, directory.path());
-    let (mut first, second) = (boot_with(&package)?, boot_with(&package)?);
+    let mut first = boot_with(&package)?;
+    let second = boot_with(&package)?;
     first.connect(&second)?;
     first
         .write("/etc/default/mezzo-agent", "MEZZO_AGENT_OPTIONS=\"--work-dir /var/lib/tasks\"\n")?;

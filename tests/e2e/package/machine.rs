@@ -82,7 +82,8 @@ impl Machine {
     #[track_caller]
     pub fn run_ok(&self, command: &[&str]) -> String {
         let output = self.run(command).expect("nsenter should run");
-        let (stdout, stderr) = (text(&output.stdout), text(&output.stderr));
+        let stdout = text(&output.stdout);
+        let stderr = text(&output.stderr);
         if !output.status.success() {
             let journal =
                 self.run(&["journalctl", "--no-pager", "--lines=60"]).expect("nsenter should run");
@@ -127,7 +128,8 @@ impl Machine {
     /// Connects two machines with a cable. This machine gets the address 10.79.0.1, and `other`
     /// gets 10.79.0.2.
     pub fn connect(&self, other: &Machine) -> Result<()> {
-        let (near, far) = (self.init, other.init);
+        let near = self.init;
+        let far = other.init;
         let link = format!("link add wire netns {near} type veth peer name wire netns {far}");
         ensure!(Command::new("ip").args(link.split(' ')).status()?.success(), "ip {link} failed");
         for (machine, address) in [(self, "10.79.0.1/24"), (other, "10.79.0.2/24")] {
@@ -169,7 +171,8 @@ impl Drop for Machine {
         let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap_or_default();
         let groups = mounts.lines().filter_map(|line| {
             let mut fields = line.split(' ').skip(1);
-            let (mountpoint, kind) = (fields.next()?, fields.next()?);
+            let mountpoint = fields.next()?;
+            let kind = fields.next()?;
             kind.starts_with("cgroup").then(|| Path::new(mountpoint).join(&self.cgroup))
         });
         for group in groups {

@@ -33,7 +33,8 @@ fn create_database(machine: &mut Machine) -> Result<()> {
 fn reboot_fails_no_request_and_stops_database_cleanly() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let package = dist(1, directory.path());
-    let (mut first, mut second) = (boot_with(&package)?, boot_with(&package)?);
+    let mut first = boot_with(&package)?;
+    let mut second = boot_with(&package)?;
     first.connect(&second)?;
     shell(&first, "mezzo cluster init --agent");
     shell(&second, &shell(&first, "mezzo cluster token create agent"));

@@ -62,9 +62,11 @@ async fn plugins_run_in_order_and_must_not_set_the_same_key() {
 
 #[tokio::test]
 async fn plugins_apply_to_pods_with_and_without_images() {
-    let (mut cluster, registry) = (start_master(), Registry::start().unwrap());
+    let mut cluster = start_master();
+    let registry = Registry::start().unwrap();
     let image = Image::named(registry.push_busybox("busybox", "", &["--config.cmd=sh"]).unwrap());
-    let (plugin, device) = (Plugin::scripted(&cluster, "p"), device(&cluster, 0));
+    let plugin = Plugin::scripted(&cluster, "p");
+    let device = device(&cluster, 0);
     let [source, target] = ["source", "target"].map(|name| cluster.directory().join(name));
     fs::write(&source, "mounted").and_then(|()| fs::write(&target, "")).unwrap();
     plugin.script(json!({
@@ -96,7 +98,8 @@ async fn plugins_apply_to_pods_with_and_without_images() {
 #[tokio::test]
 async fn plugins_apply_to_nested_and_standalone_containers() {
     let mut cluster = start_master();
-    let (plugin, device) = (Plugin::scripted(&cluster, "p"), device(&cluster, 0));
+    let plugin = Plugin::scripted(&cluster, "p");
+    let device = device(&cluster, 0);
     plugin.script(json!({
         "Prepare": {"environment": {"CODE": "7"}},
         "Isolate": {"devices": [{"path": device}]},
@@ -130,14 +133,16 @@ async fn plugins_apply_to_nested_and_standalone_containers() {
 #[tokio::test]
 async fn failed_update_fails_only_the_new_task_of_an_executor() {
     let mut cluster = start_master();
-    let (plugin, device) = (Plugin::scripted(&cluster, "p"), device(&cluster, 0));
+    let plugin = Plugin::scripted(&cluster, "p");
+    let device = device(&cluster, 0);
     plugin.script(json!({
         "Prepare": {"labels": {"site": "north"}},
         "Isolate": {"devices": [{"path": device}]},
         "Update": "fail",
     }));
     start_agent(&mut cluster, &[&plugin.flag()]);
-    let (executor, mut framework) = (test_executor(), TestFramework::connect(&cluster).await);
+    let executor = test_executor();
+    let mut framework = TestFramework::connect(&cluster).await;
     framework.launch(&executor, "first", "wait").await;
     framework.until_state("first", TaskState::TaskRunning).await;
     framework.launch(&executor, "refused", "wait").await;

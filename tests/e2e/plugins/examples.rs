@@ -20,7 +20,8 @@ async fn isolator_gives_each_device_to_one_task() {
     mezzo(&cluster, &["run", "--resource=fpgas:1", "--", "ls", "firmware/a.bin"]);
     let mut probe = Probe::connect(&cluster).await;
     let with_device = |id: &str| task(id).resource(scalar("fpgas", 1.0));
-    let (has_first, has_second) = (may_open(&first), may_open(&second));
+    let has_first = may_open(&first);
+    let has_second = may_open(&second);
     probe.launch(with_device("holder").shell(format!(
         "until [ -e {ask:?} ]; do sleep 0.1; done; {has_first} && touch {answer:?} && sleep 1000"
     )));

@@ -42,7 +42,8 @@ impl Rivals {
                 () = tokio::time::sleep(scaled_timeout(60)) => panic!("no offer arrived"),
             };
             let Event::Offers(offers) = event.unwrap() else { continue };
-            let (mut capacity, mut tasks) = (OfferCapacity::of(&offers[0]), Vec::new());
+            let mut capacity = OfferCapacity::of(&offers[0]);
+            let mut tasks = Vec::new();
             while let Some(info) =
                 capacity.fit(&task(&self.launched.to_string()).cpus(1.0).argv(["sleep", "1000"]))
             {

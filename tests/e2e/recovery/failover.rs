@@ -36,8 +36,8 @@ pub(crate) fn wait_for_agent(masters: &mut Masters) {
 
 fn assert_output_contains(cluster: &Cluster, arguments: &[&str], expected: &str) {
     let output = cluster.mezzo(arguments).expect("mezzo should run");
-    let (stdout, stderr) =
-        (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(
         output.status.success() && stdout.contains(expected),
         "{arguments:?}: {stdout}{stderr}"

@@ -111,7 +111,8 @@ fn recovers_from_minority_and_other_masters_rejoin() {
 fn torn_log_is_truncated_and_corrupt_log_requires_rejoin() {
     let mut masters = Masters::bootstrap(3).expect("the masters should form a cluster");
     let leader = masters.leader().expect("a master should be leader");
-    let (damaged, third) = ((leader + 1) % 3, (leader + 2) % 3);
+    let damaged = (leader + 1) % 3;
+    let third = (leader + 2) % 3;
     until_following(&mut masters, damaged);
     masters.signal_and_wait(damaged, SIGKILL).expect("the master should exit");
     damage(&masters.work_dir(damaged), |bytes| bytes.extend_from_within(..20));

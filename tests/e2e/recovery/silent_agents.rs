@@ -10,7 +10,8 @@ fn power_loss_starts_spare_and_fails_no_request() -> Result<()> {
     Site::with(SiteOptions { masters: 1, agents: 2, ..SiteOptions::default() }, |site| {
         site.deploy(Site::SERVER)?;
         let visitors = site.visit(&site.masters)?;
-        let (lost, survivor) = (site.agents[0], site.agents[1]);
+        let lost = site.agents[0];
+        let survivor = site.agents[1];
         let lost_at = Instant::now();
         site.machine_mut(lost).power_off()?;
 

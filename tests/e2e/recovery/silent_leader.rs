@@ -14,7 +14,9 @@ fn agents_schedulers_and_commands_follow_the_next_leader() -> Result<()> {
     // Only a probe can end the lease of the first machine's scheduler.
     let environment = &[("MEZZO_MARATHON_LEASE_TIMEOUT", "1hrs")];
     Site::with(SiteOptions { masters: 3, agents: 1, environment }, |site| {
-        let (first, second, agent) = (site.masters[0], site.masters[1], site.agents[0]);
+        let first = site.masters[0];
+        let second = site.masters[1];
+        let agent = site.agents[0];
         let switches = |ip| site.machine(ip).log().matches(SWITCH).count();
 
         hand_over(site, second)?;

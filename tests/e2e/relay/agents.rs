@@ -49,7 +49,8 @@ fn agent_applies_the_permissions_of_the_caller() {
     let mut agent = cluster.agent(&[ACLS]);
     let (stdout, download) =
         cluster.run("mkdir dir; echo '<script>' > a.html; printf hello; exec sleep 1000");
-    let (ops, bob) = (cluster.tab(0).log_in(&OPS), cluster.tab(0).log_in(&BOB));
+    let ops = cluster.tab(0).log_in(&OPS);
+    let bob = cluster.tab(0).log_in(&BOB);
     let mut log = ops.socket();
     assert_eq!(
         log.call("readFile", &with(stdout.clone(), json!({ "follow": true })))["data"]["data"],
@@ -125,7 +126,8 @@ fn stalled_download_holds_little_memory_and_fails_at_logout() {
     wait("the files", || (ops.curl(&download("done"), &[]).status == 200).then_some(()));
     let memory_kib = || process_counter(cluster.masters.pid(0), "status", "RssAnon:");
     let read_bytes = || process_counter(agent.agent_pid(), "io", "rchar:");
-    let (memory_before, read_before) = (memory_kib(), read_bytes());
+    let memory_before = memory_kib();
+    let read_before = read_bytes();
     let mut stalled =
         ops.command(&download("large")).stdout(Stdio::piped()).spawn().expect("curl should start");
     stalled

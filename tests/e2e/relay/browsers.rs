@@ -63,7 +63,8 @@ fn proxy_admits_one_browser_and_survives_its_master() {
     let ops = stranger.clone().log_in_at(&login, &[]);
     assert_eq!(ops.curl(SESSION, &[]).json()["principal"], "ops");
     assert_eq!(stranger.curl(&login, &["-XPOST"]).status, 401);
-    let (mut without_key, mut without_cookie) = (ops.clone(), ops.clone());
+    let mut without_key = ops.clone();
+    let mut without_cookie = ops.clone();
     without_key.key = None;
     without_cookie.cookie.clear();
     let mut at_master = cluster.tab(leader);
@@ -94,7 +95,8 @@ fn proxy_admits_one_browser_and_survives_its_master() {
 
 #[test]
 fn only_the_host_of_web_url_gets_the_reloaded_web_certificate() {
-    let (public, renewed) = (Certificates::new(), Certificates::new());
+    let public = Certificates::new();
+    let renewed = Certificates::new();
     let cert = format!("--web-cert={}", public.path("master.pem"));
     let key = format!("--web-key={}", public.path("master-key.pem"));
     let cluster = Secured::start(1, &["--web-url=https://localhost:8443", &cert, &key]);

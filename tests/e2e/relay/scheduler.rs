@@ -24,7 +24,8 @@ fn start_scheduler(cluster: &Secured, certificate: &str, flags: &[&str]) -> Mara
 #[test]
 fn scheduler_needs_its_certificate_and_applies_the_permissions_of_the_caller() {
     let cluster = Secured::start(1, &[]);
-    let (ops, bob) = (cluster.tab(0).log_in(&OPS), cluster.tab(0).log_in(&BOB));
+    let ops = cluster.tab(0).log_in(&OPS);
+    let bob = cluster.tab(0).log_in(&BOB);
     assert!(ops.curl(APPS, &[]).body.contains("no app scheduler is registered"));
     let _impostor = start_scheduler(&cluster, "agent", &[]);
     wait("the refusal of the impostor", || {
@@ -113,8 +114,8 @@ fn serve_once(victim: &TcpListener) -> Vec<String> {
 #[test]
 fn framework_cannot_point_the_relay_at_another_service() {
     let masters = Masters::bootstrap(1).expect("the master should start");
-    let (master, victim) =
-        (masters.address(0), TcpListener::bind("127.0.0.1:0").expect("a port should be free"));
+    let master = masters.address(0);
+    let victim = TcpListener::bind("127.0.0.1:0").expect("a port should be free");
     pose_as_scheduler(master, &[JSON], &victim);
     let requests = std::thread::spawn(move || serve_once(&victim));
     let reply =
@@ -125,7 +126,8 @@ fn framework_cannot_point_the_relay_at_another_service() {
 
 #[test]
 fn remote_framework_of_another_principal_gets_no_request_without_tls() {
-    let (wire, keys) = (Wire::new().expect("the hosts should be created"), Keys::new());
+    let wire = Wire::new().expect("the hosts should be created");
+    let keys = Keys::new();
     let impostor = wire.far.run(|| TcpListener::bind((FAR, 0))).expect("a port should be free");
     wire.near.run(|| {
         let master_flags = vec![keys.flag("credentials", "known")];
@@ -154,8 +156,8 @@ fn remote_framework_of_another_principal_gets_no_request_without_tls() {
 #[test]
 fn port_of_former_leader_does_not_get_the_new_token() {
     let masters = Masters::bootstrap(1).expect("the master should start");
-    let (master, former) =
-        (masters.address(0), TcpListener::bind("127.0.0.1:0").expect("a port should be free"));
+    let master = masters.address(0);
+    let former = TcpListener::bind("127.0.0.1:0").expect("a port should be free");
     pose_as_scheduler(master, &[JSON], &former);
     store_leader(master, &[JSON], "127.0.0.1:1");
     let reply = http_request(master, master, "GET", APPS, "").expect("the master should respond");

@@ -34,7 +34,9 @@ fn session_needs_cookie_and_key_and_serves_only_the_page() {
 
     let bob = cluster.tab(0).log_in(&BOB);
     assert_eq!(bob.curl(SESSION, &[]).json()["principal"], "bob");
-    let (mut without_key, mut without_cookie, mut forged) = (bob.clone(), bob.clone(), bob.clone());
+    let mut without_key = bob.clone();
+    let mut without_cookie = bob.clone();
+    let mut forged = bob.clone();
     without_key.key = None;
     without_cookie.cookie.clear();
     forged.cookie.pop();
@@ -77,7 +79,8 @@ fn session_and_its_socket_end_when_the_token_expires() {
 #[test]
 fn new_password_ends_only_the_sessions_of_its_principal() {
     let mut cluster = Secured::start(1, &[]);
-    let (ops, bob) = (cluster.tab(0).log_in(&OPS), cluster.tab(0).log_in(&BOB));
+    let ops = cluster.tab(0).log_in(&OPS);
+    let bob = cluster.tab(0).log_in(&BOB);
     let known =
         std::fs::read_to_string(cluster.keys.path("known")).expect("the file should be readable");
     cluster.keys.write("known", &known.replace("hunter2", "hunter3"));
@@ -112,13 +115,15 @@ fn logins_logouts_and_used_links_survive_frozen_leader() {
     let link = succeeded(&cluster.mezzo(&["ui", "--direct", "--master", &guest.address]));
     let ticket = link.strip_prefix(&format!("https://{}/ui/#", guest.address)).expect(&link);
     let with_ticket = ["-XPOST", "--get", "--data", ticket];
-    let (ops, bob) = (guest.clone().log_in(&with_ticket), guest.clone().log_in(&BOB));
+    let ops = guest.clone().log_in(&with_ticket);
+    let bob = guest.clone().log_in(&BOB);
     assert_eq!(guest.curl(SESSION, &with_ticket).status, 401);
     let refusal =
         ops.socket_from("https://127.0.0.1:31000").expect_err("a task's page should be refused");
     assert!(refusal.contains("403"), "{refusal}");
 
-    let (mut kept, mut closed) = (ops.socket(), bob.socket());
+    let mut kept = ops.socket();
+    let mut closed = bob.socket();
     assert_eq!(bob.curl(SESSION, &["-XDELETE"]).status, 204);
     assert_eq!(closed.next(), None);
     assert_eq!(kept.call("search", &json!({ "text": "x" }))["type"], "data");

@@ -361,7 +361,8 @@ fn accepts_jwt_instead_of_secret() {
     // A symmetric JWK with the key `secret`. The token is for `ops` and expires in 2100.
     let jwk_set = keys.write("keys", r#"{"keys":[{"kty":"oct","k":"c2VjcmV0"}]}"#);
     let token = keys.write("token", TOKEN);
-    let (jwk_set, token) = (jwk_set.display(), token.display());
+    let jwk_set = jwk_set.display();
+    let token = token.display();
     let flags = [format!("--jwt-keys={jwk_set}")];
     let master_flags = [&flags[..], &["--authenticate-http-readonly=false".to_owned()]].concat();
     // The agent authenticates with a token too.
@@ -488,10 +489,10 @@ fn tls_encrypts_traffic_of_masters_agents_and_clients() {
 #[test]
 fn enables_tls_without_downtime() {
     let certificates = Certificates::new();
-    let (master_tls, agent_tls) =
-        (certificates.flags_for("master"), certificates.flags_for("agent"));
-    let (master_tls, agent_tls) =
-        (master_tls.each_ref().map(String::as_str), agent_tls.each_ref().map(String::as_str));
+    let master_tls = certificates.flags_for("master");
+    let agent_tls = certificates.flags_for("agent");
+    let master_tls = master_tls.each_ref().map(String::as_str);
+    let agent_tls = agent_tls.each_ref().map(String::as_str);
     let as_ops = certificates.flags_for("ops");
     let as_ops = as_ops.each_ref().map(String::as_str);
     let mut masters = Masters::prepare(3).expect("the masters should be set up");
@@ -590,13 +591,16 @@ fn tls_works_with_curl_and_openssl() {
     let [authority, certificate, key] = flags.each_ref().map(String::as_str);
     masters.set_flags(&[authority, certificate, key, &credentials_flag, acls]);
     masters.start(0, &[]).expect("the process should start");
-    let (address, ca) = (masters.address(0), certificates.path("ca.pem"));
+    let address = masters.address(0);
+    let ca = certificates.path("ca.pem");
     let url = |path: &str| format!("https://{address}{path}");
     let quiet =
         ["--silent", "--show-error", "--output", "/dev/null", "--write-out", "%{http_code}"];
     let curl = |extra_args: &[&str]| run("curl", &[&quiet, extra_args].concat());
 
-    let (health, flags, weights) = (url("/health"), url("/flags"), url("/weights"));
+    let health = url("/health");
+    let flags = url("/flags");
+    let weights = url("/weights");
     let write = ["--request", "PUT", "--data", r#"[{"role":"eng","weight":2}]"#, &weights];
     for version in [&["--tls-max", "1.2"][..], &["--tlsv1.3"]] {
         let request = |auth_args: &[&str], request_args: &[&str]| {
@@ -629,7 +633,8 @@ fn tls_works_with_curl_and_openssl() {
     assert!(!succeeded && text.contains("certificate"), "{text}");
     // A client without credentials is rejected; a client certificate is sufficient.
     assert_eq!(curl(&["--cacert", &ca, &url("/state")]), (true, "401".to_owned()));
-    let (certificate, key) = (certificates.path("ops.pem"), certificates.path("ops-key.pem"));
+    let certificate = certificates.path("ops.pem");
+    let key = certificates.path("ops-key.pem");
     let state_url = url("/state");
     let as_ops = ["--cacert", &ca, "--cert", &certificate, "--key", &key, &state_url];
     assert_eq!(curl(&as_ops), (true, "200".to_owned()));

@@ -215,7 +215,8 @@ async fn fake_agent_cannot_reuse_client_credentials() {
                 let request = |address, method, path, body: &str| {
                     request_to(address, method, path, &[JSON, authorization], body.as_bytes()).code
                 };
-                let (master, agent) = (cluster.address(), cluster.agent_address());
+                let master = cluster.address();
+                let agent = cluster.agent_address();
                 let weights = r#"{"type":"GET_WEIGHTS"}"#;
                 assert_eq!(request(master, "POST", "/api/v1", weights), 401, "{command:?}");
                 assert_eq!(request(master, "POST", "/api/v1/scheduler", "{}"), 401, "{command:?}");
@@ -232,7 +233,8 @@ fn agent_accepts_tokens_issued_by_master() {
     let acls = r#"--acls={"permissive": false, "access_sandboxes":
         [{"principals": {"values": ["ops"]}, "users": {"type": "ANY"}}]}"#;
     let mut cluster = cluster(&keys, &[acls.to_owned()]);
-    let (ops, bob) = (keys.flag("credential", "ops"), keys.flag("credential", "bob"));
+    let ops = keys.flag("credential", "ops");
+    let bob = keys.flag("credential", "bob");
     let trigger_file = cluster.directory().join("go");
     let script = format!(
         "echo one; until [ -e {} ]; do sleep 0.1; done; echo two; sleep 1000",

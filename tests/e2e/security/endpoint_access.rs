@@ -185,7 +185,9 @@ impl Fixture {
         let authorized = if is_executor_api { EXECUTOR_TOKEN } else { OPS };
         // The authorized caller goes last, because its request succeeds and may change the
         // cluster's state.
-        let (anonymous, guest, ops) = (send(None), send(Some(GUEST)), send(Some(authorized)));
+        let anonymous = send(None);
+        let guest = send(Some(GUEST));
+        let ops = send(Some(authorized));
         assert!(ops.refusal.is_none(), "{label}: {}", ops.text);
         let cell = |result: &Outcome| match &result.refusal {
             Some(refusal) => refusal.clone(),
@@ -254,7 +256,8 @@ fn outcome(mut response: HttpResponse, kind: ResponseKind) -> Outcome {
 
 /// Returns the body of each mutating operator call.
 fn mutating_calls(fixture: &Fixture) -> Vec<(Type, serde_json::Value)> {
-    let (agent, framework) = (&fixture.agent, &fixture.frameworks[0]);
+    let agent = &fixture.agent;
+    let framework = &fixture.frameworks[0];
     let agent_id = serde_json::json!({ "value": agent });
     let cpu = |role: Option<&str>| {
         let mut cpu =

@@ -119,7 +119,8 @@ fn developers_cannot_see_enter_or_stop_tasks_of_other_roles() -> Result<()> {
     let (tasks, [_, ledger]) = (running(&ann, 2)?, running(&bob, 1)?.remove(0));
     running(&viewer, 3)?;
 
-    let (master, agent_api) = (cluster.first.master_address(), format!("{}:5051", agent.ip()));
+    let master = cluster.first.master_address();
+    let agent_api = format!("{}:5051", agent.ip());
     let apps = format!("{}:8080", cluster.first.ip());
     for (server, path, call) in [
         (&master, "state", None),
@@ -132,7 +133,8 @@ fn developers_cannot_see_enter_or_stop_tasks_of_other_roles() -> Result<()> {
         (&apps, "v2/apps", None),
         (&apps, "v2/groups", None),
     ] {
-        let (url, call) = (format!("{server}/{path}"), call.map(|call| json!({ "type": call })));
+        let url = format!("{server}/{path}");
+        let call = call.map(|call| json!({ "type": call }));
         let seen = request(&bob, &url, call.as_ref())?;
         assert!(seen.contains("ledger") && !seen.contains("checkout"), "{url}: {seen}");
     }

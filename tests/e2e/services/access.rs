@@ -54,10 +54,10 @@ fn passwords_force_and_own_packages_need_their_own_permissions() -> Result<()> {
     };
 
     let files = json!({ "package.yaml": include_str!("probe/package.yaml"), "software.lock": "", "secret.j2": "" });
-    let (own, none) =
-        (json!({ "package": files, "parameters": { "password": "sesame" } }), Value::Null);
-    let (zookeeper, nodes) =
-        (json!({ "package": "zookeeper", "profile": "dev" }), json!({ "nodes": ["main"] }));
+    let own = json!({ "package": files, "parameters": { "password": "sesame" } });
+    let none = Value::Null;
+    let zookeeper = json!({ "package": "zookeeper", "profile": "dev" });
+    let nodes = json!({ "nodes": ["main"] });
     let east = json!({ "package": "cassandra" });
     let west =
         json!({ "package": "cassandra", "parameters": { "join": "east", "datacenter": "west" } });

@@ -17,7 +17,8 @@ pub fn trusted_file(cluster: &ServiceCluster) -> PathBuf {
 pub fn store(cluster: &ServiceCluster, service: &str) -> Result<PathBuf> {
     let issued = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?;
     let secret = issued.cert.pem() + &issued.signing_key.serialize_pem();
-    let (address, role) = (cluster.master.address(), format!("services/{service}"));
+    let address = cluster.master.address();
+    let role = format!("services/{service}");
     cluster.as_client(|| {
         let runtime = tokio::runtime::Runtime::new()?;
         let master = runtime.block_on(Master::connect(address))?;

@@ -69,7 +69,8 @@ pub fn drain_two_agents(cluster: &ServiceCluster, ledger: &mut Ledger, kind: &st
     let service = ledger.service.clone();
     let victims = nodes(&cluster.wait_until_ready(&service)?, kind);
     let agent = |index: usize| victims[index]["agent"].as_str().context("no agent");
-    let (first, second) = (agent(0)?, agent(1)?);
+    let first = agent(0)?;
+    let second = agent(1)?;
     let reactivate_when_drained = |agent: &str| {
         cluster.wait_for(&service, |status| is_drained(status, agent))?;
         // The master refuses until it has seen the end of the drain.

@@ -233,7 +233,8 @@ mod suite {
             cluster.mezzo(&format!("service node {change}"))?;
             let before = cluster.wait_for("events", |status| waits_because(status, reason))?;
             ledger.operate(&cluster, &format!("node start events {kind}-0"))?;
-            let (before, after) = (nodes(&before, kind), nodes(&cluster.status("events")?, kind));
+            let before = nodes(&before, kind);
+            let after = nodes(&cluster.status("events")?, kind);
             assert_ne!(before[1]["task"], after[1]["task"]);
             assert_eq!(before[2]["task"], after[2]["task"]);
         }

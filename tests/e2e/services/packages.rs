@@ -101,16 +101,15 @@ fn service_that_needs_more_agents_suggests_the_dev_profile() -> Result<()> {
 
 #[test]
 fn hooks_in_an_image_share_software_and_report_their_output() -> Result<()> {
-    let (cluster, registry) = (start()?, Registry::start()?);
+    let cluster = start()?;
+    let registry = Registry::start()?;
     let image = registry.push_busybox(
         "bash",
         COPY_PROGRAMS,
         &["--config.entrypoint=false", "--config.workingdir=/etc"],
     )?;
-    let (directory, pack) = (
-        cluster.master.directory(),
-        "umask 022; mkdir tool; echo 7 > tool/version; tar cf tool.tar tool",
-    );
+    let directory = cluster.master.directory();
+    let pack = "umask 022; mkdir tool; echo 7 > tool/version; tar cf tool.tar tool";
     ensure!(output(Command::new("sh").args(["-c", pack]).current_dir(directory))?.status.success());
     cluster.create(
         PROBE,

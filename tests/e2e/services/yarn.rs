@@ -36,8 +36,8 @@ mod suite {
         body: Option<Value>,
     ) -> Result<Value> {
         let node = leader(&cluster.status("jobs")?, "resourcemanager");
-        let (address, port) =
-            (node["address"].as_str().context("no address")?, &node["ports"]["http"]);
+        let address = node["address"].as_str().context("no address")?;
+        let port = &node["ports"]["http"];
         let mut curl = Command::new("curl");
         curl.args(["--silent", "--fail-with-body", "--noproxy", address, "--request", method]);
         curl.args(["-H", "Accept: application/json", "-H", "Content-Type: application/json"]);

@@ -98,8 +98,8 @@ async fn check_gpu_isolation(ebpf: &str) {
     for id in ["one", "two", "none"] {
         probe.until_running(id).await;
     }
-    let (one, two) =
-        (gpu_report(&mut cluster, "one", "first"), gpu_report(&mut cluster, "two", "first"));
+    let one = gpu_report(&mut cluster, "one", "first");
+    let two = gpu_report(&mut cluster, "two", "first");
     assert!(one.1.len() == 1 && two.1.len() == 1 && one.1 != two.1, "{one:?} {two:?}");
     let none = gpu_report(&mut cluster, "none", "first");
     // The agent can deny access to a GPU only with eBPF or the cgroup v1 devices controller.

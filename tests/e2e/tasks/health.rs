@@ -173,7 +173,8 @@ http.server.ThreadingHTTPServer(('127.0.0.1', int(os.environ['PORT0'])), Handler
 #[tokio::test]
 async fn http_checks_report_health_and_readiness() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
-    let (healthy, ready) = (Switch::new(&cluster, "health"), Switch::new(&cluster, "ready"));
+    let healthy = Switch::new(&cluster, "health");
+    let ready = Switch::new(&cluster, "ready");
     healthy.on();
     let mut probe = Probe::connect(&cluster).await;
     let server = web_server(&cluster.directory().display().to_string());

@@ -51,7 +51,8 @@ fn agents_of_run(cluster: &Cluster, flags: &str) -> Vec<String> {
 fn spreads_instances_unless_constrained_and_kills_them_by_name() {
     let (mut cluster, _second) = two_agents();
     let spread = agents_of_run(&cluster, "--name=spread");
-    let (first, second) = (spread[0].as_str(), spread[3].as_str());
+    let first = spread[0].as_str();
+    let second = spread[3].as_str();
     assert_ne!(first, second);
     assert_eq!(spread, [first, first, second, second]);
     assert_eq!(agents_of_run(&cluster, "--constraint=rack:IS:r2"), [second; 4]);

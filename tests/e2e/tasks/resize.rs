@@ -104,7 +104,8 @@ async fn cgroups_never_shrink_below_the_memory_in_use() {
         task("t").cpus(1.0).mem(256.0).shell("(head -c 64M /dev/zero; exec sleep 1000) | tail"),
     );
     probe.until_running("t").await;
-    let (pid, master) = (sleeper(&mut cluster), Master::connect(cluster.address()).await.unwrap());
+    let pid = sleeper(&mut cluster);
+    let master = Master::connect(cluster.address()).await.unwrap();
     for _ in 0..100 {
         let outcome = master
             .resize_task(
@@ -143,7 +144,8 @@ async fn cgroups_of_a_pod_follow_its_task() {
 
 #[test]
 fn sizes_agree_after_a_kill_at_each_step() {
-    let (old, new) = ([0.5, 128.0], [1.0, 64.0]);
+    let old = [0.5, 128.0];
+    let new = [1.0, 64.0];
     for (daemon, point, size) in [
         (Daemon::Master, "master.resize.recording", old),
         (Daemon::Master, "master.resize.ending", new),

@@ -166,7 +166,8 @@ async fn ebpf_counters_are_exact() {
         all.into_iter().filter_map(bytes_of).sum::<u64>()
     };
     for (direction, field) in [("in", "net_rx_bytes"), ("out", "net_tx_bytes")] {
-        let (reported, before) = (statistics[field].as_u64().unwrap_or_default(), sum(direction));
+        let reported = statistics[field].as_u64().unwrap_or_default();
+        let before = sum(direction);
         // The agent's counter (`reported`) may be slightly higher than the earlier reading
         // (`before`), because a last TCP ACK may have arrived in between.
         assert!((before..before + 1000).contains(&reported), "{direction}: {before}, {entry}");

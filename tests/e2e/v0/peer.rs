@@ -107,7 +107,8 @@ pub(super) struct Body(pub(super) bytes::Bytes);
 impl Body {
     /// Returns the first value of a length-delimited field.
     pub(super) fn field(&self, number: u32) -> Result<Body> {
-        let (mut rest, mut value) = (&self.0[..], bytes::Bytes::new());
+        let mut rest = &self.0[..];
+        let mut value = bytes::Bytes::new();
         loop {
             let (found, kind) = encoding::decode_key(&mut rest).context("the field is missing")?;
             if found == number {

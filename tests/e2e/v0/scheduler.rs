@@ -76,7 +76,8 @@ impl Scheduler {
     pub(super) fn until(&mut self, state: TaskState) -> Result<v1::TaskStatus> {
         loop {
             let message = self.peer.receive("StatusUpdate")?;
-            let (update, pid) = (message.field(1)?, message.text(2));
+            let update = message.field(1)?;
+            let pid = message.text(2);
             let status: v1::TaskStatus = update.decode(4)?;
             if pid.is_ok() {
                 let fields =

@@ -28,7 +28,8 @@ fn stdout(program: &str, arguments: &[&str]) -> Result<String> {
 
 /// Posts garbage from 127.0.0.2. Returns the response's body, followed by its status.
 fn post(address: &str, path: &str, sender: &str) -> Result<String> {
-    let (url, sender) = (format!("http://{address}{path}"), format!("libprocess/{sender}"));
+    let url = format!("http://{address}{path}");
+    let sender = format!("libprocess/{sender}");
     stdout(
         "curl",
         &["-s", "-w%{http_code}", "--interface", "127.0.0.2", "-A", &sender, "-d", "garbage", &url],
@@ -121,7 +122,8 @@ fn master_limits_rate_of_parallel_guesses() -> Result<()> {
 
 #[test]
 fn secured_master_requires_cram_md5_and_hides_upid() -> Result<()> {
-    let (keys, certificates) = (Keys::new(), Certificates::new());
+    let keys = Keys::new();
+    let certificates = Certificates::new();
     let acls = r#"--acls={"permissive": true, "administrators": {"values": ["ops"]}}"#;
     let flags = [keys.flag("credentials", "known"), acls.to_owned(), "--allow-v0".to_owned()];
     let mut cluster = start_master([flags, certificates.flags_for("master")].concat())?;

@@ -140,7 +140,8 @@ fn page_reports_outages_and_recovers() -> Result<()> {
     agent.set_master(&masters.addresses());
     agent.start_agent_alone()?;
     let leader = masters.leader()?;
-    let (visited, third) = ((leader + 1) % 3, (leader + 2) % 3);
+    let visited = (leader + 1) % 3;
+    let third = (leader + 2) % 3;
     let mut browser = Playwright::start("outages", masters.address(visited));
 
     browser.wait_for("start the scheduler");

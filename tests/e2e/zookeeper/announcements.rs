@@ -54,8 +54,8 @@ async fn hung_leader_loses_its_node() {
     let url = format!("zk://{}/mezzo", ensemble.servers());
     let proxy = PausableProxy::in_front_of(ensemble.server(0)).await;
     let proxy_url = format!("zk://{}/mezzo", proxy.address);
-    let (hanging, other) =
-        (announce(&proxy_url, 1, SHORT_SESSION), announce(&url, 2, LONG_SESSION));
+    let hanging = announce(&proxy_url, 1, SHORT_SESSION);
+    let other = announce(&url, 2, LONG_SESSION);
     hanging.lead();
     other.follow();
     until(other.status(), "masters 1 and 2 are listed", is_order(&[1, 2])).await;
@@ -85,7 +85,8 @@ async fn new_leader_does_not_wait_for_old_session_to_expire() {
     let url = format!("zk://{}/mezzo", ensemble.servers());
     let proxy = PausableProxy::in_front_of(ensemble.server(0)).await;
     let proxy_url = format!("zk://{}/mezzo", proxy.address);
-    let (dead, next) = (announce(&proxy_url, 1, LONG_SESSION), announce(&url, 2, LONG_SESSION));
+    let dead = announce(&proxy_url, 1, LONG_SESSION);
+    let next = announce(&url, 2, LONG_SESSION);
     let detector = Detector::parse(&url).expect("the URL should be valid");
     dead.lead();
     next.follow();
@@ -107,7 +108,8 @@ async fn restarted_master_removes_its_stale_node() {
     let url = format!("zk://{}/mezzo", ensemble.servers());
     let proxy = PausableProxy::in_front_of(ensemble.server(0)).await;
     let proxy_url = format!("zk://{}/mezzo", proxy.address);
-    let (killed, other) = (announce(&proxy_url, 1, LONG_SESSION), announce(&url, 2, LONG_SESSION));
+    let killed = announce(&proxy_url, 1, LONG_SESSION);
+    let other = announce(&url, 2, LONG_SESSION);
     killed.follow();
     until(killed.status(), "master 1 is listed", is_order(&[1])).await;
     other.follow();

@@ -18,8 +18,8 @@ fn leader(servers: &str, path: &str) -> (String, String) {
     let python = python("kazoo-2.11.0", &file("install.sh")).expect("kazoo should be installed");
     let output = Command::new(python).arg(file("leader.py")).args([servers, path]).output();
     let output = output.expect("Python should run");
-    let (out, err) =
-        (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let out = String::from_utf8_lossy(&output.stdout);
+    let err = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{out}{err}");
     let mut lines = out.lines().map(str::to_owned);
     (
@@ -34,7 +34,8 @@ async fn mesos_client_finds_current_and_next_leader() {
     let servers = ensemble.servers();
     let url = format!("zk://mezzo:pw@{servers}/mesos");
     let session_timeout = Duration::from_secs(30);
-    let (first, second) = (announce(&url, 1, session_timeout), announce(&url, 2, session_timeout));
+    let first = announce(&url, 1, session_timeout);
+    let second = announce(&url, 2, session_timeout);
     first.follow();
     until(first.status(), "master 1 is listed", is_order(&[1])).await;
     second.lead();

@@ -109,7 +109,8 @@ pub(super) fn messages(data: &[u8]) {
             (4, _) => {
                 let Ok(call) = executor::Call::decode(piece) else { continue };
                 if mezzo_agent_core::validate_call(&call).is_ok() {
-                    let (request, stream) = (RequestId(1), Some(ExecutorStreamId(u64::from(kind))));
+                    let request = RequestId(1);
+                    let stream = Some(ExecutorStreamId(u64::from(kind)));
                     core.handle(
                         now,
                         Input::ExecutorCall {

@@ -14,7 +14,8 @@ const SIGNING_REQUEST: &str = "\
 /// stable.
 pub(crate) fn requests(data: &[u8]) {
     let _ = String::from_utf8_lossy(data).parse::<Token>();
-    let (label, encoded) = ("CERTIFICATE REQUEST-----\n", BASE64_STANDARD.encode(data));
+    let label = "CERTIFICATE REQUEST-----\n";
+    let encoded = BASE64_STANDARD.encode(data);
     let _ = SigningRequest(format!("-----BEGIN {label}{encoded}\n-----END {label}")).verify();
     if let Ok(JoinRequest { machine: Some(machine), .. }) = serde_json::from_slice(data)
         && let Ok(normalized) = machine.normalized()

@@ -11,7 +11,9 @@ use crate::{join, pieces};
 
 /// A refused call must write nothing, and a follower must end up with as much data as the leader.
 pub(crate) fn calls(data: &[u8]) {
-    let (mut leader, mut follower, mut now) = (State::default(), State::default(), Now::default());
+    let mut leader = State::default();
+    let mut follower = State::default();
+    let mut now = Now::default();
     leader.lead(now, &Counters::default());
     for (seconds, piece) in pieces(data) {
         let Ok(call) = decode_checked(piece) else { continue };

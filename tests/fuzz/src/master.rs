@@ -48,7 +48,8 @@ pub(super) fn inputs(data: &[u8]) {
     // Start with one registered agent and one subscribed framework.
     let registration =
         AgentToMaster::decode(seeds::register().as_slice()).expect("the seed input should decode");
-    let (link, stream) = (LinkId(1), StreamId(2));
+    let link = LinkId(1);
+    let stream = StreamId(2);
     master.handle(
         now,
         Input::AgentMessage {
@@ -96,7 +97,8 @@ pub(super) fn inputs(data: &[u8]) {
                 if call.r#type == Some(call::Type::Subscribe as i32) {
                     let valid = mezzo_master_core::validation::scheduler_call(&call).is_ok();
                     if valid {
-                        let (stream, call) = (StreamId(next_id), Box::new(call));
+                        let stream = StreamId(next_id);
+                        let call = Box::new(call);
                         master.handle(now, Input::Subscribe { stream, call, principal: None });
                     }
                 } else {
@@ -108,15 +110,17 @@ pub(super) fn inputs(data: &[u8]) {
                     }
                     let bytes = bytes::Bytes::copy_from_slice(piece);
                     let task_infos = raw::task_infos(&bytes).unwrap_or_default();
-                    let (request, call) = (RequestId(next_id), Box::new(call));
+                    let request = RequestId(next_id);
+                    let call = Box::new(call);
                     let stream = Some(stream);
                     master.handle(now, Input::Call { request, stream, call, task_infos });
                 }
             }
         }
-        match checks_invariants {
-            true => settle(&mut master, &mut registry),
-            false => drain(&mut master, &mut registry),
+        if checks_invariants {
+            settle(&mut master, &mut registry)
+        } else {
+            drain(&mut master, &mut registry)
         }
     }
     let mut successor = self::master(&registry);

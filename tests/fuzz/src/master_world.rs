@@ -253,7 +253,8 @@ impl World {
     }
 
     fn disconnect(&mut self, tape: &mut Tape<'_>) {
-        let (choice, is_framework) = (tape.byte(), tape.byte().is_multiple_of(2));
+        let choice = tape.byte();
+        let is_framework = tape.byte().is_multiple_of(2);
         if is_framework {
             let streams: Vec<StreamId> = self.frameworks.iter().filter_map(|f| f.stream).collect();
             let Some(stream) = streams.get(usize::from(choice) % streams.len().max(1)) else {
@@ -357,7 +358,9 @@ mod tests {
     /// tasks.
     #[test]
     fn random_inputs_reach_launches_updates_and_task_states() {
-        let (mut accepted, mut updates, mut states) = (0, 0, BTreeSet::new());
+        let mut accepted = 0;
+        let mut updates = 0;
+        let mut states = BTreeSet::new();
         let mut refused = 0;
         for seed in 0..100 {
             let tape = Rng::new(seed).bytes(20_000);

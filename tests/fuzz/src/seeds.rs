@@ -94,8 +94,8 @@ fn call_of_type(kind: call::Type) -> Call {
 fn calls() -> Vec<Call> {
     let offer_ids = vec![v1::OfferId { value: "o".to_owned() }];
     let filters = Some(v1::Filters { refuse_seconds: Some(5.0) });
-    let (agent_id, task_id) =
-        (v1::AgentId { value: "S0".to_owned() }, v1::TaskId { value: "t".to_owned() });
+    let agent_id = v1::AgentId { value: "S0".to_owned() };
+    let task_id = v1::TaskId { value: "t".to_owned() };
     let launch = v1::offer::operation::Launch { task_infos: vec![task("t"), task("u")] };
     let operation = v1::offer::Operation {
         r#type: Some(v1::offer::operation::Type::Launch as i32),
@@ -314,7 +314,8 @@ pub(super) fn agent_messages() -> Vec<Vec<u8>> {
         ..Default::default()
     });
     let run_with_checks = RunTask { task_info: task_with_checks.encode_to_vec().into(), ..run(1) };
-    let (framework_id, task_id) = ("f".to_owned(), "t".to_owned());
+    let framework_id = "f".to_owned();
+    let task_id = "t".to_owned();
     let kill = KillTask {
         framework_id: framework_id.clone(),
         task_id: task_id.clone(),

@@ -38,7 +38,8 @@ pub(super) fn messages(data: &[u8]) {
 fn is_accepted(data: &[u8]) -> bool {
     let [index, body @ ..] = data else { return false };
     let (name, _) = SAMPLES[usize::from(*index) % SAMPLES.len()];
-    let (body, budget) = (Bytes::copy_from_slice(body), Budget::new(MEMORY_BYTES));
+    let body = Bytes::copy_from_slice(body);
+    let budget = Budget::new(MEMORY_BYTES);
     let from_scheduler = scheduler::parse(name, &body, &budget);
     if let Ok(Message::Authenticate(upid)) = &from_scheduler {
         assert_eq!(upid.to_string().parse::<Upid>().ok().as_ref(), Some(upid));

@@ -63,7 +63,9 @@ fn run_all(seed: u64, count: usize, time: Duration) {
     // Run all targets, so that one run reports all failures.
     let failed = Vec::from_iter(TARGETS.iter().filter_map(|target| {
         println!("{}", target.name);
-        let (corpus, mut rng, start) = ((target.seeds)(), Rng::new(seed), Instant::now());
+        let corpus = (target.seeds)();
+        let mut rng = Rng::new(seed);
+        let start = Instant::now();
         let rounds = (0..count).take_while(|_| start.elapsed() < time);
         let mut inputs =
             corpus.iter().cloned().chain(rounds.map(|_| mutated_input(&corpus, &mut rng)));
@@ -94,7 +96,8 @@ fn run(target: &Target, input: &[u8]) -> Result<(), String> {
     };
     let path = std::env::temp_dir().join(format!("mezzo-fuzz-{}", target.name));
     std::fs::write(&path, input).expect("the failing input should be saved");
-    let (name, length) = (target.name, input.len());
+    let name = target.name;
+    let length = input.len();
     Err(format!(
         "fuzz target {name} {problem} on an input of {length} bytes, which is saved in {}",
         path.display()

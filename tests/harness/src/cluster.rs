@@ -232,8 +232,10 @@ impl Cluster {
     /// Returns the `mezzo agent` command with its flags, and its open log file.
     pub(crate) fn agent_command(&self) -> Result<(Command, File)> {
         let port = port_of(&self.agent_address)?;
-        let (work_dir, runtime_dir) = (self.path("agent"), self.path("run"));
-        let (address, cgroup) = (self.address.clone(), self.leftovers.cgroup.clone());
+        let work_dir = self.path("agent");
+        let runtime_dir = self.path("run");
+        let address = self.address.clone();
+        let cgroup = self.leftovers.cgroup.clone();
         let resources = self.options.resources.clone();
         let mut flags = vec![
             "--master",

@@ -88,7 +88,8 @@ impl Disk {
 
     /// Mounts the image, for example after [`Disk::vanish`].
     pub fn remount(&self) -> Result<()> {
-        let (image, mount_point) = (self.image(), self.mount_point.display().to_string());
+        let image = self.image();
+        let mount_point = self.mount_point.display().to_string();
         run("mount", &["-o", "loop", &image.display().to_string(), &mount_point])
     }
 

@@ -27,7 +27,8 @@ impl JavaProgram {
     /// Fails if the source does not compile, or the library is not built.
     pub fn compile(source: &Path, jars: PathBuf) -> Result<Self> {
         let main_class = source.file_stem().context("the source has no name")?.to_owned();
-        let (classes, library) = (TempDir::new()?, binary("libmezzo_jni.so")?);
+        let classes = TempDir::new()?;
+        let library = binary("libmezzo_jni.so")?;
         let program = Self { main_class, classes, jars, library };
         let mut javac = Command::new("javac");
         javac.args(["-J-XX:TieredStopAtLevel=1", "-d"]).args([program.classes.path(), source]);
@@ -47,7 +48,8 @@ impl JavaProgram {
     }
 
     fn class_path(&self, version: &str) -> String {
-        let (classes, jars) = (self.classes.path().display(), self.jars.display());
+        let classes = self.classes.path().display();
+        let jars = self.jars.display();
         format!("{classes}:{jars}/mesos-{version}.jar:{jars}/protobuf-java-3.25.5.jar")
     }
 }

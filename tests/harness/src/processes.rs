@@ -172,9 +172,10 @@ pub(crate) fn inits(leftovers: &Leftovers) -> Vec<Init> {
 fn collect_sandboxes(directory: &Path, found: &mut Vec<PathBuf>) {
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
     for entry in entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())) {
-        match directory.ends_with("runs") {
-            true => found.push(entry.path()),
-            false => collect_sandboxes(&entry.path(), found),
+        if directory.ends_with("runs") {
+            found.push(entry.path())
+        } else {
+            collect_sandboxes(&entry.path(), found)
         }
     }
 }

@@ -79,10 +79,12 @@ impl Throttle {
             limit.map_or_else(|| unlimited.to_owned(), |limit| limit.to_string())
         };
         if self.unified {
-            let (writes, bytes) = (format_limit(writes, "max"), format_limit(bytes, "max"));
+            let writes = format_limit(writes, "max");
+            let bytes = format_limit(bytes, "max");
             return self.write("io.max", &format!("{device} wiops={writes} wbps={bytes}"));
         }
-        let (writes, bytes) = (format_limit(writes, "0"), format_limit(bytes, "0"));
+        let writes = format_limit(writes, "0");
+        let bytes = format_limit(bytes, "0");
         self.write("blkio.throttle.write_iops_device", &format!("{device} {writes}"))?;
         self.write("blkio.throttle.write_bps_device", &format!("{device} {bytes}"))
     }

@@ -90,7 +90,8 @@ impl<K: Ord + Debug, V: Ord + Clone + Debug> History<K, V> {
             let Call::Write(value) = &operation.call else { continue };
             let zone = Zone::new(operation, operation.invoked, operation.end());
             if let Some(earlier) = zones.insert(value, zone) {
-                let (write, again) = (describe(earlier.write), describe(operation));
+                let write = describe(earlier.write);
+                let again = describe(operation);
                 return Err(Violation::WrittenTwice { key: key(), write, again });
             }
         }
@@ -132,7 +133,10 @@ mod tests {
     fn history(operations: &[(Call<u8>, u64, Option<u64>)]) -> History<&'static str, u8> {
         let mut history = History::new(0);
         for (client, (call, invoked, returned)) in operations.iter().enumerate() {
-            let (client, call, invoked, returned) = (client as u64, *call, *invoked, *returned);
+            let client = client as u64;
+            let call = *call;
+            let invoked = *invoked;
+            let returned = *returned;
             history.push("r", Operation { client, call, invoked, returned });
         }
         history

@@ -204,7 +204,8 @@ impl LoadScheduler {
                 launches.push(launch);
             }
             for number in first_number..self.next_number {
-                let (task, agent) = (task::id(number), offer.agent_id.value.clone());
+                let task = task::id(number);
+                let agent = offer.agent_id.value.clone();
                 let open_task = OpenTask { agent: agent.clone(), is_running: false };
                 self.journal.write(&Entry::Launching { task: task.clone(), agent })?;
                 self.open_tasks.insert(task, open_task);
@@ -235,7 +236,8 @@ impl LoadScheduler {
 
     /// Fits the next task or task group into an offer.
     fn next_launch(&mut self, capacity: &mut OfferCapacity) -> Option<v1::offer::Operation> {
-        let (seed, witness) = (self.arguments.seed, self.arguments.directory.join("witness"));
+        let seed = self.arguments.seed;
+        let witness = self.arguments.directory.join("witness");
         let task = |number| Kind::generate(seed, number).task(&task::id(number), &witness);
         let Some(group) = task::group(self.next_number) else {
             let info = capacity.fit(&task(self.next_number))?;

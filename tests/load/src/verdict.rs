@@ -70,7 +70,8 @@ pub struct Tally {
 
 impl Verdict {
     pub fn new(seed: u64) -> Self {
-        let (tasks, frameworks) = (BTreeMap::new(), BTreeSet::new());
+        let tasks = BTreeMap::new();
+        let frameworks = BTreeSet::new();
         Verdict { seed, tasks, frameworks, finished: 0, settled: false }
     }
 
@@ -436,7 +437,8 @@ mod tests {
     #[test]
     fn accepts_task_that_starts_while_journal_is_read() {
         let mut verdict = Verdict::new(SEED);
-        let (early, late) = (finishing_task_id(), "t9999999".to_owned());
+        let early = finishing_task_id();
+        let late = "t9999999".to_owned();
         verdict.apply(Entry::Launching { task: early.clone(), agent: "a".into() });
         let finished = update("TASK_FINISHED", "1");
         verdict.apply(Entry::Update(Update { task: early.clone(), ..finished }));

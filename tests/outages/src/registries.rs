@@ -51,7 +51,8 @@ impl Registry {
         let first_missing = |registry: &Registry, other: &Registry| {
             let (family, key, value) =
                 registry.0.iter().find(|record| !other.0.contains(record))?;
-            let (key, value) = (key.escape_ascii(), value.escape_ascii());
+            let key = key.escape_ascii();
+            let value = value.escape_ascii();
             Some(format!("{family}: {key} = {value}"))
         };
         first_missing(self, other).or_else(|| first_missing(other, self))

@@ -124,15 +124,16 @@ impl Iterator for Schedule {
             Outage::LeaderFull => self.random.between(200, 5000),
             _ => self.random.between(200, 2500),
         };
-        let (after_ms, follower_offset) =
-            (self.random.between(0, 250), self.random.between(1, 3) as usize);
+        let after_ms = self.random.between(0, 250);
+        let follower_offset = self.random.between(1, 3) as usize;
         Some(Step { outage, after_ms, min_duration_ms, follower_offset })
     }
 }
 
 /// Returns the number of outages in one round.
 pub const fn outages_per_round() -> usize {
-    let (mut count, mut index) = (0, 0);
+    let mut count = 0;
+    let mut index = 0;
     while index < ROUND.len() {
         count += ROUND[index].1;
         index += 1;

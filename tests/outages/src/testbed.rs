@@ -118,14 +118,16 @@ impl Testbed {
         std::thread::sleep(Duration::from_millis(after_ms));
         let leader = self.wait_for_leader()?;
         let follower = (leader + follower_offset) % MASTERS;
-        let (start, moment) = (Instant::now(), self.registers.now());
+        let start = Instant::now();
+        let moment = self.registers.now();
         self.begin_outage(outage, leader, follower).context("cannot inject the outage")?;
         if outage.is_tolerated() {
             self.wait("a majority to serve", |testbed| testbed.registers.served_since(moment))?;
             self.time_to_serve.entry(outage).or_default().push(start.elapsed());
         }
         std::thread::sleep(Duration::from_millis(min_duration_ms).saturating_sub(start.elapsed()));
-        let (end, moment) = (Instant::now(), self.registers.now());
+        let end = Instant::now();
+        let moment = self.registers.now();
         self.end_outage(outage, leader, follower).context("cannot end the outage")?;
         self.wait("the masters to serve again", |testbed| testbed.registers.served_since(moment))?;
         self.until_healthy()?;

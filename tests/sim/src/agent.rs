@@ -194,7 +194,8 @@ impl World {
 
     fn dial_later(&mut self, number: usize) {
         let agent = &mut self.agents[number];
-        let (starts, delay_ns) = (agent.starts, agent.rng.skewed(25 * MS, 2_000 * MS));
+        let starts = agent.starts;
+        let delay_ns = agent.rng.skewed(25 * MS, 2_000 * MS);
         self.queue.push(self.now_ns + delay_ns, SimEvent::Dial { agent: number, starts });
     }
 
@@ -455,7 +456,8 @@ impl World {
 
     fn make_container(&mut self, number: usize, spec: &ContainerSpec) {
         let agent = &mut self.agents[number];
-        let (written, flushed) = (&agent.store.written, agent.store.flushed());
+        let written = &agent.store.written;
+        let flushed = agent.store.flushed();
         self.monitor.observe(&Fact::LaunchesContainer { agent: number, spec, written, flushed });
         let container = Container {
             key: key_of(spec),
@@ -473,10 +475,12 @@ impl World {
         let delay = agent.rng.skewed(MS, 300 * MS);
         let fails = agent.rng.chance(4) && !self.settling;
         agent.host.containers.insert(id.clone(), container);
-        let (boot, starts) = (agent.boots, agent.starts);
-        let event = match fails {
-            true => SimEvent::LaunchFails { agent: number, boot, starts, container: id },
-            false => SimEvent::CommandBegins { agent: number, boot, container: id },
+        let boot = agent.boots;
+        let starts = agent.starts;
+        let event = if fails {
+            SimEvent::LaunchFails { agent: number, boot, starts, container: id }
+        } else {
+            SimEvent::CommandBegins { agent: number, boot, container: id }
         };
         self.queue.push(self.now_ns + delay, event);
     }
@@ -485,7 +489,8 @@ impl World {
         let agent = &mut self.agents[number];
         let delay = agent.rng.skewed(MS, 400 * MS);
         let Some(container) = agent.host.containers.get_mut(id) else { return };
-        let (key, is_running) = (&container.key, container.is_running());
+        let key = &container.key;
+        let is_running = container.is_running();
         self.monitor.observe(&Fact::StopsContainer {
             agent: number,
             container: id,
@@ -508,7 +513,8 @@ impl World {
         let agent = &mut self.agents[number];
         let delay = agent.rng.skewed(MS, 400 * MS);
         if let Some(container) = agent.host.containers.get(id) {
-            let (key, is_running) = (&container.key, container.is_running());
+            let key = &container.key;
+            let is_running = container.is_running();
             self.monitor.observe(&Fact::StopsContainer {
                 agent: number,
                 container: id,
@@ -516,7 +522,8 @@ impl World {
                 is_running,
             });
         }
-        let (boot, starts) = (agent.boots, agent.starts);
+        let boot = agent.boots;
+        let starts = agent.starts;
         let event =
             SimEvent::DestroyFinishes { agent: number, boot, starts, container: id.clone() };
         self.queue.push(self.now_ns + delay, event);
@@ -545,14 +552,16 @@ impl World {
         let Some(pid) = agent.host.start(id) else { return };
         let Some(container) = agent.host.containers.get(id) else { return };
         let resources = container.resources.clone();
-        let (key, assigned) = (&container.key, &resources);
+        let key = &container.key;
+        let assigned = &resources;
         self.monitor.observe(&Fact::CommandStarted {
             agent: number,
             container: id,
             key,
             resources: assigned,
         });
-        let (task, behaviour) = (container.key.1.clone(), container.behaviour);
+        let task = container.key.1.clone();
+        let behaviour = container.behaviour;
         let terminated_early = container.got_early_sigterm && behaviour.exits_on_sigterm;
         let boot = agent.boots;
         self.observe_load(number);

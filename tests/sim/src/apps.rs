@@ -54,13 +54,17 @@ pub fn run(seed: u64, steps: u64, keep_trace: bool) -> Outcome {
     let mut rng = Rng::new(seed, 0);
     let faults = steps / STEPS_PER_FAULT;
     let has_only_false_alarms = seed % 5 == 4;
-    let mut world = match has_only_false_alarms {
-        true => false_alarms::new_world(&mut rng, keep_trace),
-        false => new_world(&mut rng, faults, keep_trace),
+    let mut world = if has_only_false_alarms {
+        false_alarms::new_world(&mut rng, keep_trace)
+    } else {
+        new_world(&mut rng, faults, keep_trace)
     };
-    let scenario = || match has_only_false_alarms {
-        true => false_alarms::simulate(&mut world, &mut rng, faults),
-        false => simulate(&mut world, &mut rng),
+    let scenario = || {
+        if has_only_false_alarms {
+            false_alarms::simulate(&mut world, &mut rng, faults)
+        } else {
+            simulate(&mut world, &mut rng)
+        }
     };
     if let Err(panic) = catch_unwind(AssertUnwindSafe(scenario)) {
         world.monitor.fail("no-panic", panic_text(&*panic));

@@ -171,9 +171,10 @@ impl World {
             }
             Kind::LinkBreaks => self.break_connections(Client::Agent(agent)),
             Kind::LinkHalfBreaks => {
-                let client = match self.faults.rng.chance(70) {
-                    true => Client::Agent(agent),
-                    false => Client::Framework(framework),
+                let client = if self.faults.rng.chance(70) {
+                    Client::Agent(agent)
+                } else {
+                    Client::Framework(framework)
                 };
                 let to = if self.faults.rng.chance(50) { End::Client } else { End::Master };
                 for conn in self.network.conns_of_client(client) {

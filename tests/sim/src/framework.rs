@@ -131,7 +131,8 @@ impl Framework {
         role: &'static str,
         failover_s: f64,
     ) -> Self {
-        let (ordered, latency_ns) = (rng.chance(50), rng.skewed(MS / 10, 100 * MS));
+        let ordered = rng.chance(50);
+        let latency_ns = rng.skewed(MS / 10, 100 * MS);
         Framework {
             profile,
             partition_aware,
@@ -281,7 +282,8 @@ impl World {
             self.note(format_args!("framework {number} < {text}"));
         }
         let framework = &self.frameworks[number];
-        let (follows_protocol, id) = (framework.follows_protocol(), framework.id.as_ref());
+        let follows_protocol = framework.follows_protocol();
+        let id = framework.id.as_ref();
         self.monitor.observe(&Fact::FrameworkReceives {
             framework: number,
             follows_protocol,

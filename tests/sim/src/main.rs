@@ -92,7 +92,8 @@ fn sweep(arguments: &Arguments) -> ExitCode {
     let start = Instant::now();
     let next = AtomicU64::new(arguments.first_seed);
     let end = arguments.first_seed.saturating_add(arguments.count);
-    let (work, lines) = (AtomicU64::new(0), AtomicU64::new(0));
+    let work = AtomicU64::new(0);
+    let lines = AtomicU64::new(0);
     let workers = std::thread::available_parallelism().map_or(1, usize::from);
     let failed: Vec<Outcome> = std::thread::scope(|scope| {
         let worker = || {

@@ -285,7 +285,8 @@ impl World {
             Some(Client::Apps) => APP_SCHEDULER,
             Some(Client::Agent(_)) | None => return,
         };
-        let (registry, deposed) = (&self.log.registry, term != self.log.term);
+        let registry = &self.log.registry;
+        let deposed = term != self.log.term;
         self.monitor.observe(&Fact::SentToFramework {
             framework,
             deposed,

@@ -125,7 +125,8 @@ impl Network {
         let at = self.send(now, id, end.other());
         let conn = self.conns.get_mut(&id)?;
         conn.open[index(end)] = false;
-        let (open, cut) = (conn.open[index(end.other())], conn.cut[index(end.other())]);
+        let open = conn.open[index(end.other())];
+        let cut = conn.cut[index(end.other())];
         if conn.open == [false; 2] {
             self.conns.remove(&id);
         }

@@ -12,7 +12,8 @@ impl World {
     /// failure restores the old size, which an earlier run of the agent may have changed.
     pub(crate) fn begin_resize(&mut self, number: usize, id: ContainerId, resize: &Resize) {
         let agent = &mut self.agents[number];
-        let (delay, fails) = (agent.rng.skewed(MS, 2_000 * MS), agent.rng.chance(30));
+        let delay = agent.rng.skewed(MS, 2_000 * MS);
+        let fails = agent.rng.chance(30);
         let Some(container) =
             agent.host.containers.get_mut(&id).filter(|container| container.is_running())
         else {

@@ -33,7 +33,8 @@ impl Trace {
         let mut line =
             if self.tail.len() == TAIL { self.tail.pop_front() } else { None }.unwrap_or_default();
         line.clear();
-        let (seconds, micros) = (now_ns / 1_000_000_000, now_ns / 1000 % 1_000_000);
+        let seconds = now_ns / 1_000_000_000;
+        let micros = now_ns / 1000 % 1_000_000;
         // Writing to a string does not fail.
         let _ = write!(line, "{seconds:>5}.{micros:06} {message}");
         for byte in line.bytes() {

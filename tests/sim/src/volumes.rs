@@ -27,7 +27,8 @@ impl World {
                 }
             }
         }
-        let (starts, delay) = (agent.starts, agent.rng.skewed(MS / 10, 50 * MS));
+        let starts = agent.starts;
+        let delay = agent.rng.skewed(MS / 10, 50 * MS);
         let event = SimEvent::VolumesMade { agent: number, starts, operation, outcome };
         self.queue.push(self.now_ns + delay, event);
     }

@@ -411,7 +411,8 @@ impl World {
             return;
         }
         let Some(connection) = self.network.get(conn) else { return };
-        let (client, master) = (connection.client, connection.master);
+        let client = connection.client;
+        let master = connection.master;
         self.note(format_args!(
             "{end:?} notices that connection {conn} between {client:?} and master {master} is closed"
         ));

@@ -129,7 +129,8 @@ impl Cluster {
         }
         let master = self.address();
         let port = self.agent_port.to_string();
-        let (work_dir, runtime_dir) = (self.path("agent"), self.path("run"));
+        let work_dir = self.path("agent");
+        let runtime_dir = self.path("run");
         let cgroup = self.cgroup.clone();
         let arguments = [
             "agent",

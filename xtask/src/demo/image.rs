@@ -16,8 +16,8 @@ pub fn run(cluster: &mut Cluster) -> Result<String> {
     registry::push_busybox(cluster.directory(), &image)?;
     let mut run = || {
         let script = "echo $(cat /greeting) $(id -un) $(cat /proc/self/uid_map)";
-        let (run, start) =
-            (cluster.mezzo(["run", "--image", &image, "--", "sh", "-c", script]), Instant::now());
+        let run = cluster.mezzo(["run", "--image", &image, "--", "sh", "-c", script]);
+        let start = Instant::now();
         let output = cluster.output(run, cluster.timeout())?;
         ensure!(
             output.status.success(),

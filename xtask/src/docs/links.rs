@@ -23,7 +23,8 @@ pub fn check(repository: &Path, site: &Path, pages: &[&Path]) -> Result<BTreeSet
         let main = main.with_context(|| format!("{page:?} has no <main> element"))?;
         contents.insert(page, main.to_owned());
     }
-    let (mut files, mut broken) = (BTreeSet::new(), Vec::new());
+    let mut files = BTreeSet::new();
+    let mut broken = Vec::new();
     for (page, html) in &contents {
         let links = between(html, " href=\"", "\"").chain(between(html, " src=\"", "\""));
         for link in links.filter(|link| !link.contains(':')) {

@@ -64,7 +64,8 @@ pub fn calls() -> Result<String> {
 /// Returns the tables of task states and status reasons.
 pub fn reasons() -> Result<String> {
     let source = read_source("proto/mezzo/v1/task.proto")?;
-    let (states, reasons) = (enum_table(&source, "TaskState")?, enum_table(&source, "Reason")?);
+    let states = enum_table(&source, "TaskState")?;
+    let reasons = enum_table(&source, "Reason")?;
     Ok(format!("\n## States\n{states}\n## Reasons\n{reasons}"))
 }
 

@@ -137,7 +137,8 @@ pub(super) fn matches(pattern: &str, line: &str) -> bool {
     // line.
     let normalize =
         |text: &str| format!("\n{}\n", Vec::from_iter(text.split_whitespace()).join(" "));
-    let (pattern, line) = (normalize(pattern), normalize(line));
+    let pattern = normalize(pattern);
+    let line = normalize(line);
     pattern
         .split('…')
         .try_fold(line.as_str(), |rest, part| Some(rest.split_once(part)?.1))

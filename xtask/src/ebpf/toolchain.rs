@@ -114,7 +114,8 @@ impl Toolchain {
         let field = |name: &str| {
             version.lines().find_map(|line| Some(line.strip_prefix(name)?.trim().to_owned()))
         };
-        let (release, llvm) = (field("release:")?, field("LLVM version:")?);
+        let release = field("release:")?;
+        let llvm = field("LLVM version:")?;
         Some(Toolchain { rustc, release, llvm, library })
     }
 }

@@ -199,7 +199,8 @@ fn wait_for_exit(
     interrupted: &AtomicBool,
 ) -> Result<ExitStatus> {
     let start = Instant::now();
-    let (mut heartbeat_bytes, mut last_heartbeat) = (0, start);
+    let mut heartbeat_bytes = 0;
+    let mut last_heartbeat = start;
     loop {
         if let Some(status) = qemu.try_wait().context("cannot wait for QEMU")? {
             return Ok(status);
@@ -282,7 +283,8 @@ pub fn file_server() -> Option<&'static str> {
 fn serve_files(work_dir: &Path) -> Result<KillOnDrop> {
     let program =
         file_server().context("virtiofsd not found; install Debian's qemu-system-common")?;
-    let (socket, log) = (work_dir.join("files.socket"), work_dir.join("files.log"));
+    let socket = work_dir.join("files.socket");
+    let log = work_dir.join("files.log");
     let output = File::create(&log).with_context(|| format!("cannot create {log:?}"))?;
     let mut server = Command::new(program);
     server.arg(format!("--socket-path={}", socket.display()));

@@ -91,7 +91,8 @@ fn direct_io_is_counted_to_the_byte() {
     let accounting = fixture.open();
     let writer = fixture.unrestricted_task(&accounting, "writer");
     let path = fixture.directory.path().join("file");
-    let (input, output) = (format!("if={}", path.display()), format!("of={}", path.display()));
+    let input = format!("if={}", path.display());
+    let output = format!("of={}", path.display());
     let mut dd = writer.command("a/b", &["dd", "if=/dev/zero", &output, "bs=256k", "count=32"]);
     expect_success(dd.arg("oflag=direct").output().expect("runs"));
     let written = writer.usage(&accounting).counters;
@@ -197,7 +198,9 @@ fn admits_every_task_of_a_burst() {
     let grant = ports(PortPolicy::Enforce, false, &[(31000, 31010)]);
     let tasks = std::thread::scope(|scope| {
         let spawn_thread = |thread: usize| {
-            let (fixture, accounting, grant) = (&fixture, &accounting, &grant);
+            let fixture = &fixture;
+            let accounting = &accounting;
+            let grant = &grant;
             let task = move |number: usize| {
                 fixture.task_with_grant(accounting, &format!("task{number}"), grant)
             };
@@ -224,7 +227,8 @@ fn removal_deletes_port_and_device_grants() {
     let mut grant = ports(PortPolicy::Enforce, false, &[(31000, 31010)]);
     let device = Device::character(10, 200, Access::READ_WRITE);
     grant.devices = Devices::Only(vec![device]);
-    let (mut execs, mut exits) = (0, 0);
+    let mut execs = 0;
+    let mut exits = 0;
     for number in 0..TASKS {
         let task = fixture.task_with_grant(&accounting, &format!("task{number}"), &grant);
         task.run(&["true"]);

@@ -43,7 +43,8 @@ fn libbpf_sees_expected_programs_links_and_pins() {
     let accounting = fixture.open();
     let root =
         std::os::unix::fs::MetadataExt::ino(&std::fs::metadata(&fixture.root).expect("a cgroup"));
-    let (links, names) = (attached_programs(root), program_names());
+    let links = attached_programs(root);
+    let names = program_names();
     let by_type: BTreeMap<&str, &str> = links
         .iter()
         .map(|(attach_type, program)| (attach_type.as_str(), names[program].as_str()))
@@ -95,10 +96,8 @@ fn libbpf_run_counts_and_map_values_match_usage() {
     let fixture = Fixture::new("runs");
     let accounting = fixture.open();
     let _statistics = bpf_run_time_statistics().expect("statistics");
-    let (sender, receiver) = (
-        fixture.unrestricted_task(&accounting, "sender"),
-        fixture.unrestricted_task(&accounting, "receiver"),
-    );
+    let sender = fixture.unrestricted_task(&accounting, "sender");
+    let receiver = fixture.unrestricted_task(&accounting, "receiver");
     let root =
         std::os::unix::fs::MetadataExt::ino(&std::fs::metadata(&fixture.root).expect("a cgroup"));
     let programs = attached_programs(root);

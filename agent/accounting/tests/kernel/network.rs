@@ -32,17 +32,17 @@ pub const RECEIVER: &str = "import socket, time\n\
 fn datagrams_on_loopback_are_counted_to_the_byte_for_both_sides() {
     let fixture = Fixture::new("loopback");
     let accounting = fixture.open();
-    let (sender, receiver) = (
-        fixture.unrestricted_task(&accounting, "sender"),
-        fixture.unrestricted_task(&accounting, "receiver"),
-    );
+    let sender = fixture.unrestricted_task(&accounting, "sender");
+    let receiver = fixture.unrestricted_task(&accounting, "receiver");
     let other = fixture.unrestricted_task(&accounting, "other");
     let server = receiver.serve(RECEIVER);
     send(&sender, "127.0.0.1", &server.first_line);
     send(&sender, "::1", &server.first_line);
 
-    let (sent, received) = (sender.usage(&accounting), receiver.usage(&accounting));
-    let (sent, received) = (sent.counters, received.counters);
+    let sent = sender.usage(&accounting);
+    let received = receiver.usage(&accounting);
+    let sent = sent.counters;
+    let received = received.counters;
     let flow = |bytes, packets| mezzo_agent_accounting::Flow { bytes, packets };
     let ipv4 = flow(DATAGRAMS * (PAYLOAD + IPV4_UDP), DATAGRAMS);
     let ipv6 = flow(DATAGRAMS * (PAYLOAD + IPV6_UDP), DATAGRAMS);
@@ -96,11 +96,10 @@ fn a_stream_over_a_veth_pair_is_counted_to_the_byte() {
     const BYTES: u64 = 4 << 20;
     let fixture = Fixture::new("veth");
     let accounting = fixture.open();
-    let (client, server) = (
-        fixture.unrestricted_task(&accounting, "client"),
-        fixture.unrestricted_task(&accounting, "server"),
-    );
-    let (client_netns, server_netns) = (Namespace::new(), Namespace::new());
+    let client = fixture.unrestricted_task(&accounting, "client");
+    let server = fixture.unrestricted_task(&accounting, "server");
+    let client_netns = Namespace::new();
+    let server_netns = Namespace::new();
     client_netns.ip(&format!("link add v0 type veth peer name v1 netns {}", server_netns.0.id()));
     client_netns.ip("addr add 10.99.0.1/24 dev v0");
     client_netns.ip("link set v0 up");
@@ -138,8 +137,10 @@ fn a_stream_over_a_veth_pair_is_counted_to_the_byte() {
 
     // Each packet has a 20-byte IP header and a 32-byte TCP header with timestamps. Each side's SYN
     // has 8 more bytes.
-    let (sent, received) = (client.usage(&accounting), server.usage(&accounting));
-    let (outbound, inbound) = (sent.counters.ipv4.tcp_out, received.counters.ipv4.tcp_in);
+    let sent = client.usage(&accounting);
+    let received = server.usage(&accounting);
+    let outbound = sent.counters.ipv4.tcp_out;
+    let inbound = received.counters.ipv4.tcp_in;
     let payload = |flow: mezzo_agent_accounting::Flow| flow.bytes - 52 * flow.packets - 8;
     if sent.counters.tcp_retransmits == 0 {
         assert_eq!((payload(outbound), payload(inbound)), (BYTES, BYTES));

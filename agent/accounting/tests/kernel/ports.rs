@@ -202,7 +202,8 @@ fn nothing_arrives_at_a_listener_that_never_called_bind() {
     let client = fixture.unrestricted_task(&accounting, "client");
     const LISTEN: &str = "import socket\ns = socket.socket(); s.listen(); print(s.getsockname()[1])\n\
         while True: s.accept()\n";
-    let (guarded, open) = (strict.serve(LISTEN), lenient.serve(LISTEN));
+    let guarded = strict.serve(LISTEN);
+    let open = lenient.serve(LISTEN);
     let connect = |port: &str| {
         format!(
             "import socket\ns = socket.socket(); s.settimeout(60)\n\

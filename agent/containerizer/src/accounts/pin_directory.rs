@@ -31,7 +31,8 @@ pub(super) fn is_protected(options: &AccountsOptions) -> bool {
 /// an existing entry with that name, renames the entry without following or entering it, and
 /// creates a new directory.
 pub(super) fn claim(options: &AccountsOptions) -> Result<(), DirectoryError> {
-    let (bpffs, agents) = (&options.bpffs, options.agents_dir());
+    let bpffs = &options.bpffs;
+    let agents = options.agents_dir();
     check_bpffs(bpffs, create_owner_writable)?;
     create_if_missing(&agents)?;
     if is_protected(options) {

@@ -200,7 +200,8 @@ mod tests {
         let mut table = AccountTable::default();
         table.insert(owner("c1"), CgroupId(1));
         let is_logged = |table: &mut AccountTable, denial, port, enforced| {
-            let (transport, ipv6) = (Transport::Tcp, false);
+            let transport = Transport::Tcp;
+            let ipv6 = false;
             let kind = EventKind::PortDenied { denial, transport, ipv6, port, enforced };
             table.record(&event(1, kind)).is_some()
         };

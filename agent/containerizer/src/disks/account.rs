@@ -151,8 +151,8 @@ impl State {
     ) -> Deleted {
         let mut deleted =
             Deleted { volumes: vec![Usage::default(); self.volumes.len()], ..Deleted::default() };
-        let (roots, log_names) =
-            (LazyCell::new(|| MountRoots::of(pids)), LazyCell::new(|| logs.names()));
+        let roots = LazyCell::new(|| MountRoots::of(pids));
+        let log_names = LazyCell::new(|| logs.names());
         let proceed = || {
             visit();
             true
@@ -219,7 +219,8 @@ impl Account {
 
     /// Applies the changed resources of an executor.
     pub(super) fn reallocate(&self, resources: &Resources) -> io::Result<()> {
-        let (bytes, mut state) = (allocated_bytes(resources), self.state.lock());
+        let bytes = allocated_bytes(resources);
+        let mut state = self.state.lock();
         if state.owner.is_some()
             || std::mem::replace(&mut state.allocated_bytes, bytes) == bytes
             || state.is_exempt
@@ -228,7 +229,8 @@ impl Account {
         }
         let Some((sandbox, marker)) = &mut state.sandbox else { return Ok(()) };
         marker.limit_bytes = marker.limit_bytes.max(bytes);
-        let (path, marker) = (sandbox.path.clone(), *marker);
+        let path = sandbox.path.clone();
+        let marker = *marker;
         drop(state);
         self.snapshot().apply_limit();
         marker.write(&path)
@@ -346,7 +348,8 @@ impl Measurable for Account {
         if state.needs_repair && sandbox.project.is_some() {
             logs.repair(&sandbox.path);
         }
-        let (cpu_ns, mut visit) = (state.cpu_time_ns(), pace.throttle());
+        let cpu_ns = state.cpu_time_ns();
+        let mut visit = pace.throttle();
         let pids = state.cgroup.as_ref().and_then(|cgroup| cgroup.pids().ok()).unwrap_or_default();
         // Deleted files come first, so that a file that is deleted meanwhile does not count twice.
         let deleted = state.measure_deleted(sandbox, logs, &pids, &mut visit);

@@ -85,9 +85,10 @@ impl BreachSignal {
 /// Completes a sentence about a task or a volume that exceeds its `limit`.
 pub(super) fn describe_excess(used: Usage, limit: Usage) -> String {
     let size = megabytes(limit.bytes);
-    match used.bytes > limit.bytes {
-        true => format!("uses at least {} MB, but its limit is {size} MB", megabytes(used.bytes)),
-        false => format!("has more than the {} files that its {size} MB allow", limit.inodes),
+    if used.bytes > limit.bytes {
+        format!("uses at least {} MB, but its limit is {size} MB", megabytes(used.bytes))
+    } else {
+        format!("has more than the {} files that its {size} MB allow", limit.inodes)
     }
 }
 
@@ -102,7 +103,8 @@ mod tests {
 
     #[test]
     fn grace_period_ends_when_its_room_is_used_up() {
-        let (signal, mut ceiling) = (BreachSignal::default(), None);
+        let signal = BreachSignal::default();
+        let mut ceiling = None;
         signal.end_grace_period();
         assert_eq!(signal.ending(), None);
         let mib = |amount: u64| Usage { bytes: amount << 20, inodes: 0 };

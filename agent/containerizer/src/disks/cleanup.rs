@@ -86,7 +86,8 @@ impl Cleaner<'_> {
 
     /// Trims the largest logs first.
     async fn trim_logs(&self, bytes: u64) -> bool {
-        let (mut accounts, device) = (self.disks.accounts(), self.file_system.device);
+        let mut accounts = self.disks.accounts();
+        let device = self.file_system.device;
         accounts.retain(|account| account.log_bytes(device) > LOG_TAIL_BYTES);
         accounts.sort_by_cached_key(|account| Reverse(account.log_bytes(device)));
         let mut freed_bytes: u64 = 0;

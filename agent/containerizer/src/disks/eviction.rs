@@ -43,7 +43,9 @@ pub(crate) async fn keep_reserve(
         return;
     }
     let refusals = Refusals { problems, shortages: Mutex::default() };
-    let (disks, sandboxes, images) = (&*disks, &sandboxes, &images);
+    let disks = &*disks;
+    let sandboxes = &sandboxes;
+    let images = &images;
     let mut guards = Vec::new();
     for file_system in disks.file_systems.needed_by_agent() {
         let cleaner = Cleaner { disks, sandboxes, images, file_system, image_removal: None };

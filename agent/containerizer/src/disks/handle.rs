@@ -145,7 +145,8 @@ impl Disks {
         spec: &ContainerSpec,
         request: &ContainerRequest,
     ) -> Result<(), NamedVolumeError> {
-        let (id, layers) = (&spec.container_id, self.layers_dir.join(spec.container_id.as_str()));
+        let id = &spec.container_id;
+        let layers = self.layers_dir.join(spec.container_id.as_str());
         let layers =
             request.images().next().map(|_| Tree::walked(self.file_systems.of(&layers), &layers));
         let command = spec.task().and_then(|task| task.command.as_ref()).map(CommandHash::of);
@@ -182,9 +183,10 @@ impl Disks {
             logs: Logs::found_in(path, self.log_limits),
         };
         marker.write(path)?;
-        let tree = match self.uses_quotas(path) {
-            true => Tree::with_quota(self.file_systems.of(path), path, state.layers.as_ref()),
-            false => Tree::walked(self.file_systems.of(path), path),
+        let tree = if self.uses_quotas(path) {
+            Tree::with_quota(self.file_systems.of(path), path, state.layers.as_ref())
+        } else {
+            Tree::walked(self.file_systems.of(path), path)
         };
         account.state.lock().sandbox = Some((tree, marker));
         account.snapshot().apply_limit();
@@ -227,7 +229,8 @@ impl Disks {
     pub(crate) async fn charge(&self, id: &ContainerId, sandbox: &Path) {
         let Some(owner) = self.owner_of(id) else { return };
         let sandbox = Tree::walked(self.file_systems.of(sandbox), sandbox);
-        let (id, pace) = (id.clone(), Arc::clone(&self.pace));
+        let id = id.clone();
+        let pace = Arc::clone(&self.pace);
         let charge = move || {
             if let Err(error) = owner.charge(&id, &sandbox, &pace) {
                 tracing::warn!(%error, "could not measure the sandbox of an ended container");

@@ -31,7 +31,8 @@ impl Marker {
         let value = get_xattr(File::open(sandbox).ok()?, &xattr_name(ATTRIBUTE)).ok()??;
         let mut numbers = str::from_utf8(&value).ok()?.split(' ');
         let mut next = || numbers.next()?.parse::<u64>().ok();
-        let (limit_bytes, inodes) = (next()?, [next()?, next()?]);
+        let limit_bytes = next()?;
+        let inodes = [next()?, next()?];
         let limits = LogLimits { max_bytes: next()?, pieces: next()?.try_into().ok()? };
         Some(Marker { limit_bytes, logs: Logs { inodes, limits } })
     }

@@ -65,7 +65,8 @@ async fn monitor_volumes(disks: &Disks) {
 /// Measures all containers and their volumes at full speed. Includes idle containers, into which
 /// other processes may have written.
 pub(super) async fn measure_everything(disks: &Disks) {
-    let (accounts, mut volumes) = (disks.accounts(), disks.volumes.all());
+    let accounts = disks.accounts();
+    let mut volumes = disks.volumes.all();
     volumes.retain(|volume| volume.usage().in_use);
     disks.pace.set_urgent(true);
     measure_and_wait(&accounts, &disks.pace).await;
@@ -89,7 +90,8 @@ async fn measure_and_wait(subjects: &[Arc<impl Measurable>], pace: &Arc<Pace>) {
 async fn measure_each(subjects: &[Arc<impl Measurable>], pace: &Arc<Pace>) {
     for subject in subjects {
         let Ok(turn) = Arc::clone(subject.turn()).try_lock_owned() else { continue };
-        let (subject, pace) = (Arc::clone(subject), Arc::clone(pace));
+        let subject = Arc::clone(subject);
+        let pace = Arc::clone(pace);
         let measure = move || {
             subject.measure(&pace);
             drop(turn);

@@ -108,7 +108,8 @@ mod tests {
 
     #[test]
     fn refuses_the_culprit_until_the_volume_fits() {
-        let (server, cleaner) = (Some(1), Some(2));
+        let server = Some(1);
+        let cleaner = Some(2);
         for repaired in [(server, 15, 20), (server, 30, 40)] {
             let starts =
                 [(server, 0, 20), (server, 30, 20), (cleaner, 30, 20), (server, 25, 20), repaired];

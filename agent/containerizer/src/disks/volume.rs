@@ -155,7 +155,8 @@ impl Volume {
             Some(user) if user.since.is_none() => user.breach.is_some(),
             _ => return Ok(()),
         };
-        let (tree, mut visits) = (self.apply_limit(), 0..LAUNCH_VISITS_MAX);
+        let tree = self.apply_limit();
+        let mut visits = 0..LAUNCH_VISITS_MAX;
         let found = tree.usage(|_| false, |_| visits.next().is_some());
         let found = found.ok().filter(|_| !visits.is_empty());
         let used = found.or(self.state.lock().used);
@@ -257,7 +258,8 @@ impl Volume {
     /// Stores the result of a measurement that began at `started`, and ends the users that have
     /// overfilled the volume.
     fn record(&self, tree: &Tree, mut used: Usage, started: Instant) {
-        let (limit, subject) = (self.limit(), format!("the volume '{}'", self.usage().name));
+        let limit = self.limit();
+        let subject = format!("the volume '{}'", self.usage().name);
         let mut state = self.state.lock();
         if tree.project.is_none() {
             used += state.users.values().map(|user| user.deleted).sum();
@@ -297,7 +299,9 @@ impl Measurable for Volume {
 
     fn measure(&self, pace: &Pace) {
         self.state.lock().is_current = true;
-        let (started, tree, mut visit) = (Instant::now(), self.apply_limit(), pace.throttle());
+        let started = Instant::now();
+        let tree = self.apply_limit();
+        let mut visit = pace.throttle();
         let proceed = |_| {
             visit();
             true

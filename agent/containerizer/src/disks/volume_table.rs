@@ -101,7 +101,8 @@ impl VolumeTable {
         user: &ContainerId,
         breach: Option<BreachSignal>,
     ) -> Result<Arc<Volume>, NamedVolumeError> {
-        let (path, mut entries) = (named_path(&self.work_dir, role, name), self.entries.lock());
+        let path = named_path(&self.work_dir, role, name);
+        let mut entries = self.entries.lock();
         if entries.removing.contains(&path) {
             return Err(NamedVolumeError::Removing(name.to_owned()));
         }

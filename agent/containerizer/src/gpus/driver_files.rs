@@ -52,10 +52,12 @@ impl DriverFiles {
             Vec::from_iter(hook_values(edits, "update-ldcache", "--folder").map(Path::new));
         let is_library =
             |path: &Path| path.parent().is_some_and(|parent| folders.contains(&parent));
-        let (mut links, mut libraries) = (BTreeMap::new(), Vec::new());
+        let mut links = BTreeMap::new();
+        let mut libraries = Vec::new();
         let mut host_links = HostLinks::default();
         for mount in edits.iter().flat_map(|edits| &edits.mounts) {
-            let (path, target) = (&mount.host_path, &mount.container_path);
+            let path = &mount.host_path;
+            let target = &mount.container_path;
             let source =
                 path.canonicalize().map_err(|source| MissingFile { path: path.clone(), source })?;
             if is_library(target) {

@@ -73,7 +73,8 @@ fn list(path: &OsStr, nodes: &Path) -> Result<Vec<Gpu>, NvmlError> {
 
 fn gpu(library: &Nvml, index: u32, nodes: &Path) -> Result<Option<Gpu>, NvmlError> {
     let device = library.device_by_index(index)?;
-    let (id, minor) = (device.uuid()?, device.minor_number()?);
+    let id = device.uuid()?;
+    let minor = device.minor_number()?;
     let path = nodes.join(format!("nvidia{minor}"));
     match device_at(&path, Access::READ_WRITE) {
         Ok(device) => Ok(Some(Gpu { id, path, device, vendor: Vendor::Nvidia })),

@@ -38,7 +38,8 @@ pub(crate) fn device_at(path: &Path, access: Access) -> Result<Device, NodeError
     let number = |number: u64| {
         u32::try_from(number).map_err(|_| NodeError::OutOfRange { path: path.to_owned() })
     };
-    let (major, minor) = (number(major(metadata.rdev()))?, number(minor(metadata.rdev()))?);
+    let major = number(major(metadata.rdev()))?;
+    let minor = number(minor(metadata.rdev()))?;
     Ok(Device { kind, major, minor: Some(minor), access })
 }
 

@@ -35,7 +35,8 @@ fn parse_line(line: &[u8]) -> Option<Mount<'_>> {
     let id = str::from_utf8(fields.next()?).ok()?.parse().ok()?;
     let (major, minor) = str::from_utf8(fields.nth(1)?).ok()?.split_once(':')?;
     let device = makedev(major.parse().ok()?, minor.parse().ok()?);
-    let (root, mount_point) = (unescape(fields.next()?), unescape(fields.next()?));
+    let root = unescape(fields.next()?);
+    let mount_point = unescape(fields.next()?);
     let is_read_only = fields.next()?.starts_with(b"ro");
     fields.find(|field| *field == b"-")?;
     let kind = str::from_utf8(fields.next()?).ok()?;

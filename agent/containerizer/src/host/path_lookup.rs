@@ -41,7 +41,8 @@ pub(crate) fn open_path(
     let mut components = Components::default();
     components.prepend(path)?;
     // The file that the lookup has reached, and its path without links.
-    let (mut current, mut current_path) = (None::<OwnedFd>, PathBuf::from("."));
+    let mut current = None::<OwnedFd>;
+    let mut current_path = PathBuf::from(".");
     while let Some(name) = components.remaining.pop() {
         if links != Links::Anywhere && name == ".." {
             // Do not follow `..`, because the task may have moved the current directory meanwhile.

@@ -54,7 +54,8 @@ impl ProcMounts {
     }
 
     fn read(&self) -> io::Result<Vec<PathBuf>> {
-        let (mut file, mut table) = (&self.table, Vec::new());
+        let mut file = &self.table;
+        let mut table = Vec::new();
         file.rewind()?;
         file.read_to_end(&mut table)?;
         let procfs_mounts = mounts(&table).filter(|mount| mount.kind == "proc");

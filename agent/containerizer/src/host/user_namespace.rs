@@ -61,7 +61,8 @@ mod tests {
         let namespaces = UserNamespaces::default();
         namespaces.refill();
         let spare = namespaces.spare.lock().as_ref().map(inode);
-        let (first, second) = (namespaces.take().unwrap(), namespaces.take().unwrap());
+        let first = namespaces.take().unwrap();
+        let second = namespaces.take().unwrap();
         assert_eq!(Some(inode(&first)), spare);
         assert_ne!(inode(&first), inode(&second));
     }

@@ -75,7 +75,8 @@ impl ContainerDemand {
         if thousandths % 1000 != 0 {
             return Err(fraction_error());
         }
-        let (wanted, assigned) = (thousandths / 1000, gpu_ids.len());
+        let wanted = thousandths / 1000;
+        let assigned = gpu_ids.len();
         if assigned != wanted {
             return Err(DemandError::TooFewGpus { wanted, assigned });
         }

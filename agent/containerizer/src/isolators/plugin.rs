@@ -111,6 +111,7 @@ fn pid(container: &Container) -> i32 {
 }
 
 fn limitation(reported: mezzo_plugins::Limitation) -> Limitation {
-    let (message, resources) = (reported.message, reported.resources.to_proto());
+    let message = reported.message;
+    let resources = reported.resources.to_proto();
     Limitation { reason: Reason::ContainerLimitation, message, resources, memory_limit_bytes: None }
 }

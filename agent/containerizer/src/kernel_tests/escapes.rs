@@ -75,7 +75,8 @@ fn as_nobody(spec: ContainerSpec) -> ContainerSpec {
 #[tokio::test(flavor = "multi_thread")]
 async fn task_sees_no_volumes_but_its_own() {
     let mut f = Fixture::new().await;
-    let (web, batch) = (f.make_volume("web"), f.make_volume("batch"));
+    let web = f.make_volume("web");
+    let batch = f.make_volume("batch");
     let line = format!(
         "cat {web}; (echo taken >{web}); ls {roles}; cat data/file; echo more >>data/file",
         web = web.display(),
@@ -93,7 +94,8 @@ async fn task_sees_no_volumes_but_its_own() {
 #[tokio::test(flavor = "multi_thread")]
 async fn executor_sees_volumes_when_it_gets_them() {
     let mut f = Fixture::new().await;
-    let (web, batch) = (f.make_volume("web"), f.make_volume("batch"));
+    let web = f.make_volume("web");
+    let batch = f.make_volume("batch");
     let roles = f.temp_dir.path().join("work/volumes/roles").display().to_string();
     let line = format!(
         "ls {roles}; touch ready; while ! [ -e go ]; do sleep 0.05; done; \

@@ -31,7 +31,8 @@ async fn an_executors_container_grows_and_shrinks_while_it_runs() {
     // Send an update during the launch. The containerizer defers the update until it has sent the
     // launch request to the launcher.
     f.containers.update(&"e1".into(), &"f".into(), &"e1".into(), resources(1.0, 64.0), 1);
-    let (mut started, mut updated) = (false, false);
+    let mut started = false;
+    let mut updated = false;
     while !(started && updated) {
         match f.next_event().await {
             ContainerEvent::Started { .. } => started = true,

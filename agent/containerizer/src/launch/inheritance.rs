@@ -76,7 +76,8 @@ impl Inheritance {
         let needs_mapping = request.has_user_namespace() && !parent.user_namespace;
         let map =
             |id| if needs_mapping { host_id(id).ok_or(UserError::Unmapped(id)) } else { Ok(id) };
-        let (uid, gid) = (map(parent.uid)?, map(parent.gid)?);
+        let uid = map(parent.uid)?;
+        let gid = map(parent.gid)?;
         let groups = parent.groups.iter().copied().map(map).collect::<Result<_, _>>()?;
         let is_named = request.overrides.user.is_some()
             || spec.command().is_some_and(|command| command.user.is_some());

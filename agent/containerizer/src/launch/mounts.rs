@@ -92,10 +92,12 @@ impl Sources<'_> {
             let source = self.sandbox_path(&volume.container_path);
             mounts.push(mount(&volume.container_path, volume.read_only, source)?);
         }
-        let (mut images, mut secrets) = (self.images.iter().enumerate(), 0..);
+        let mut images = self.images.iter().enumerate();
+        let mut secrets = 0..;
         let mut external_paths = self.external_paths.iter();
         for VolumeRequest { target, source, read_only } in &self.request.volumes {
-            let (mut read_only, mut source_inode) = (*read_only, 0);
+            let mut read_only = *read_only;
+            let mut source_inode = 0;
             let source = match source {
                 VolumeSource::HostPath(path) => self.host_path(path, read_only).map(|host_path| {
                     source_inode = host_path.inode;
@@ -387,7 +389,8 @@ mod tests {
     #[test]
     fn rejects_link_to_device_from_outside_of_dev() {
         let directory = tempfile::tempdir().unwrap();
-        let (link, null) = (directory.path().join("link"), Path::new("/dev/null"));
+        let link = directory.path().join("link");
+        let null = Path::new("/dev/null");
         std::os::unix::fs::symlink(null, &link).unwrap();
 
         assert_eq!(real_device_path(null).as_deref(), Some(null));

@@ -171,7 +171,8 @@ mod tests {
 
     #[test]
     fn lists_reachable_servers_of_the_host_after_the_agent_except_for_musl() {
-        let (dns, mut attachment) = (DnsRequest::default(), Attachment::default());
+        let dns = DnsRequest::default();
+        let mut attachment = Attachment::default();
         attachment.dns.nameservers.push([10, 0, 0, 1].into());
         let files = NetworkFiles { attachment: Some(&attachment), ..on_host(&dns) };
         let base = "nameserver 127.0.0.53\nnameserver 192.0.2.1\noptions rotate";

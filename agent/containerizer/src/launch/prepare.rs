@@ -108,7 +108,8 @@ pub(super) fn prepare(
         Some(inheritance) => inheritance.user(spec, request, user),
         None => user,
     };
-    let (command, user) = (command.map_err(invalid_task)?, user.map_err(invalid_task)?);
+    let command = command.map_err(invalid_task)?;
+    let user = user.map_err(invalid_task)?;
     let demand = demand(&config.isolation_options.gpus, spec, launch, &user)?;
     let mut plan = services.isolators.prepare(&demand).map_err(invalid_task)?;
     let process = &mut plan.process;
@@ -293,8 +294,9 @@ fn add_file_systems(
             }
         }
     }
-    let (persistent_volumes, devices, groups) =
-        (&persistent_volumes, &plan.grant.devices, &plan.process.groups);
+    let persistent_volumes = &persistent_volumes;
+    let devices = &plan.grant.devices;
+    let groups = &plan.process.groups;
     let sources = Sources {
         external_paths: &launch.external_paths,
         parent: launch.parent.as_ref().map(|parent| &*parent.container),

@@ -47,8 +47,11 @@ impl ProvisionJob {
         }
         let (cgroup_sender, cgroup) = cgroups.map(|_| oneshot::channel()).unzip();
         let (namespace_sender, user_namespace) = oneshot::channel();
-        let (provisioner, user_namespaces) = (Arc::clone(provisioner), Arc::clone(user_namespaces));
-        let (cgroups, id, launch) = (cgroups.cloned(), id.clone(), Arc::clone(launch));
+        let provisioner = Arc::clone(provisioner);
+        let user_namespaces = Arc::clone(user_namespaces);
+        let cgroups = cgroups.cloned();
+        let id = id.clone();
+        let launch = Arc::clone(launch);
         blocking::spawn(move || {
             // Ignore failed sends: if the agent is stopping, the launch no longer waits for the
             // results.

@@ -180,7 +180,8 @@ pub(super) fn fetch_reporter(
     spec: &ContainerSpec,
     events: &mpsc::Sender<ContainerEvent>,
 ) -> impl FnMut(usize) {
-    let (mut reported, mut pause) = (Instant::now(), PAUSE_MIN);
+    let mut reported = Instant::now();
+    let mut pause = PAUSE_MIN;
     move |done| {
         if spec.container_id.parent().is_some() && reported.elapsed() >= pause {
             let progress = format!("Fetching files: {done} of {} done", spec.uris().len());

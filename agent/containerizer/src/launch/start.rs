@@ -226,7 +226,8 @@ fn send_launch_request(
         pid_namespace: plan.parent_pid_namespace.as_ref().map(AsFd::as_fd),
         network_namespace: plan.network_namespace.as_ref().map(AsFd::as_fd),
     };
-    let (mailboxes, id) = (services.link.mailboxes.clone(), container.id.clone());
+    let mailboxes = services.link.mailboxes.clone();
+    let id = container.id.clone();
     let (sender, receiver) = oneshot::channel();
     mezzo_fault_points::hit!("agent.launch.asking");
     client.launch_then(plan.process, &files, move |response| match response {

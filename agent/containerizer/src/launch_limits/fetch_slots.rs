@@ -285,7 +285,8 @@ mod tests {
         let slots = FetchSlots::default();
         let framework = |number: usize| FrameworkId::new(number.to_string());
         let try_acquire_as = async |number, principal| {
-            let (framework, wait) = (framework(number), Duration::from_millis(20));
+            let framework = framework(number);
+            let wait = Duration::from_millis(20);
             tokio::time::timeout(wait, slots.acquire(&framework, &tenant(principal, "*"))).await
         };
         let mut held = Vec::new();
@@ -305,7 +306,8 @@ mod tests {
     #[tokio::test]
     async fn a_framework_with_slow_downloads_delays_only_itself() {
         let slots = FetchSlots::default();
-        let (slow, other) = (FrameworkId::from("slow"), FrameworkId::from("other"));
+        let slow = FrameworkId::from("slow");
+        let other = FrameworkId::from("other");
         let mut held = Vec::new();
         for _ in 0..SHARED_SLOTS {
             held.push(slots.acquire(&slow, &Tenant::default()).await);
@@ -324,7 +326,8 @@ mod tests {
 
     #[test]
     fn a_role_with_slow_downloads_delays_only_itself_and_its_sub_roles() {
-        let (slots, framework) = (FetchSlots::default(), FrameworkId::from("apps"));
+        let slots = FetchSlots::default();
+        let framework = FrameworkId::from("apps");
         let acquire = |role| slots.acquire(&framework, &tenant("marathon", role)).now_or_never();
         let _held = Vec::from_iter((0..SHARED_SLOTS).map(|_| acquire("shop").unwrap()));
         assert!(acquire("shop/more").is_none());

@@ -107,7 +107,8 @@ impl ContainerTask {
     }
 
     async fn exit_seen_by_ebpf(&mut self) -> CommandExit {
-        let (shared, id) = (Arc::clone(&self.shared), self.id.clone());
+        let shared = Arc::clone(&self.shared);
+        let id = self.id.clone();
         let status = blocking::spawn(move || shared.accounts.exit_status(&id)).await.ok().flatten();
         status.map_or(CommandExit::Unknown, |status| CommandExit::from_wait_status(status, false))
     }
@@ -179,7 +180,8 @@ impl ContainerTask {
     }
 
     async fn kill_through_launcher(&mut self) {
-        let (shared, id) = (Arc::clone(&self.shared), self.id.clone());
+        let shared = Arc::clone(&self.shared);
+        let id = self.id.clone();
         let kill = move || shared.link.existing_client().map(|client| client.kill(id.as_str()));
         if let Ok(Some(Err(error))) = blocking::spawn(kill).await {
             // The process may have exited meanwhile; in that case the launcher reports the exit

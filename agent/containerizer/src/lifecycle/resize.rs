@@ -20,7 +20,8 @@ pub(super) async fn resize(
 ) -> Result<(), BoxError> {
     tracing::info!(resources = %to.resources, "resizing a container");
     let container = shared.containers.get(&id).ok_or(UpdateError::Removed)?;
-    let (old, new) = (with_size(&container, from)?, with_size(&container, to)?);
+    let old = with_size(&container, from)?;
+    let new = with_size(&container, to)?;
     let result = apply(&shared, &new).await;
     if result.is_ok() {
         mezzo_fault_points::hit!("agent.resize.applied");

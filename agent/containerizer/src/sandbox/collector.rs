@@ -215,9 +215,10 @@ impl Collector {
     /// reaches zero.
     pub(super) fn allowed_age(&self) -> Duration {
         let disk = disk_of_sandboxes(&self.work_dir);
-        match is_low_on_space(&disk) || self.lacks_reserve() {
-            true => Duration::ZERO,
-            false => self.retention.allowed_age(disk_usage(&disk)),
+        if is_low_on_space(&disk) || self.lacks_reserve() {
+            Duration::ZERO
+        } else {
+            self.retention.allowed_age(disk_usage(&disk))
         }
     }
 
@@ -396,9 +397,10 @@ fn disk_of_sandboxes(work_dir: &Path) -> PathBuf {
 fn removing_dir(work_dir: &Path) -> PathBuf {
     let device_of = |path: &Path| fs::metadata(path).ok().map(|metadata| metadata.dev());
     let sandboxes = disk_of_sandboxes(work_dir);
-    match device_of(&sandboxes) == device_of(work_dir) {
-        true => work_dir.join(REMOVING),
-        false => sandboxes.join(REMOVING_ON_SEPARATE_DISK),
+    if device_of(&sandboxes) == device_of(work_dir) {
+        work_dir.join(REMOVING)
+    } else {
+        sandboxes.join(REMOVING_ON_SEPARATE_DISK)
     }
 }
 
@@ -429,7 +431,8 @@ fn sandboxes(work_dir: &Path) -> impl Iterator<Item = (SandboxId, i64)> {
         subdirectories(path.join("frameworks")).flat_map(move |(framework, path)| {
             let agent = agent.clone();
             subdirectories(path.join("executors")).flat_map(move |(executor, path)| {
-                let (agent, framework) = (agent.clone(), framework.clone());
+                let agent = agent.clone();
+                let framework = framework.clone();
                 subdirectories(path.join("runs")).filter_map(move |(container, path)| {
                     let metadata = fs::symlink_metadata(path).ok()?;
                     let modified = metadata.mtime().saturating_mul(1_000_000_000);
@@ -535,7 +538,8 @@ mod tests {
     #[tokio::test]
     async fn removes_ended_runs_with_empty_parents_and_keeps_live_runs() {
         let fixture = Fixture::new(IMMEDIATELY);
-        let (ended, live) = (sandbox_id("a", "e1", "c1"), sandbox_id("a", "e2", "c2"));
+        let ended = sandbox_id("a", "e1", "c1");
+        let live = sandbox_id("a", "e2", "c2");
         for ids in [&ended, &live] {
             fixture.collector.mark_live(&ids.container, Some(ids.clone()));
             fixture.create(ids);
@@ -585,7 +589,8 @@ mod tests {
 
     impl SmallDisk {
         fn mount(path: &Path) -> SmallDisk {
-            let (kind, options) = (Some("tmpfs"), Some("size=64m"));
+            let kind = Some("tmpfs");
+            let options = Some("size=64m");
             mount(kind, path, kind, MsFlags::empty(), options).expect("root");
             SmallDisk(path.to_owned())
         }
@@ -625,8 +630,9 @@ mod tests {
     #[tokio::test]
     async fn restart_finds_sandboxes_of_all_agent_ids_with_end_times() {
         let mut fixture = Fixture::new(NEVER);
-        let (old, new, crashed) =
-            (sandbox_id("a", "e", "c1"), sandbox_id("b", "e", "c2"), sandbox_id("b", "e", "c3"));
+        let old = sandbox_id("a", "e", "c1");
+        let new = sandbox_id("b", "e", "c2");
+        let crashed = sandbox_id("b", "e", "c3");
         for ids in [&old, &new, &crashed] {
             let path = fixture.create(ids);
             let hour_ago = SystemTime::now() - Duration::from_secs(3600);

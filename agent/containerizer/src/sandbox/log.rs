@@ -557,7 +557,8 @@ impl Log {
         Ok(match piece {
             Some(piece) => {
                 let position = position.max(piece.start);
-                let (offset, bytes_left) = (position - piece.start, piece.end() - position);
+                let offset = position - piece.start;
+                let bytes_left = piece.end() - position;
                 ByteLocation { piece: Some(piece), position, offset, bytes_left }
             }
             None => {

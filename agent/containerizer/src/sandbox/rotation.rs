@@ -192,7 +192,9 @@ impl Rotation {
         let rotator = &self.0.rotator;
         let Some(method) = rotator.method else { return };
         rotator.state.lock().keys_by_container.entry(container.clone()).or_default();
-        let (rotator, id, sandbox) = (Arc::clone(rotator), container.clone(), sandbox.to_owned());
+        let rotator = Arc::clone(rotator);
+        let id = container.clone();
+        let sandbox = sandbox.to_owned();
         // Use a separate channel to wait for the thread, because the receiver that `start_thread`
         // returns has no `recv_timeout`.
         let (running, ended) = mpsc::sync_channel::<()>(0);

@@ -114,7 +114,8 @@ impl Sandboxes {
     /// Stops rotation and starts the retention period, once the container has no processes left.
     pub(crate) async fn mark_ended(&self, container: &ContainerId) {
         self.rotation.forget(container);
-        let (collector, container) = (Arc::clone(&self.collector), container.clone());
+        let collector = Arc::clone(&self.collector);
+        let container = container.clone();
         run_delayable(move || collector.mark_ended(&container)).await;
     }
 

@@ -80,7 +80,8 @@ impl Profile {
             rule.names.retain(|name| name != call);
             rule.name.take_if(|name| name == call);
         }
-        let (names, action) = (vec![call.to_owned()], "SCMP_ACT_ERRNO".to_owned());
+        let names = vec![call.to_owned()];
+        let action = "SCMP_ACT_ERRNO".to_owned();
         self.syscalls.push(Rule { names, action, ..Rule::default() });
     }
 

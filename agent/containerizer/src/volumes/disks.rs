@@ -159,7 +159,8 @@ mod tests {
     ];
 
     fn disk(kind: &str, root: &Path) -> Resources {
-        let (field, root) = (kind.to_lowercase(), root.display());
+        let field = kind.to_lowercase();
+        let root = root.display();
         let json = format!(
             r#"[{{"name": "disk", "type": "SCALAR", "scalar": {{"value": 64}},
                 "disk": {{"source": {{"type": "{kind}", "{field}": {{"root": "{root}"}}}}}}}}]"#

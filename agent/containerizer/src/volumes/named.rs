@@ -67,7 +67,8 @@ pub(crate) fn fill_named(
     fs::create_dir_all(&staging)?;
     let lock = File::open(&staging)?;
     lock.lock()?;
-    let (partial, complete) = (staging.join("partial"), staging.join("complete"));
+    let partial = staging.join("partial");
+    let complete = staging.join("complete");
     if partial.try_exists()? {
         fs::remove_dir_all(&partial)?;
     }
@@ -87,7 +88,8 @@ pub(crate) fn fill_named(
     fs::set_permissions(volume, metadata.permissions())?;
     for entry in fs::read_dir(&complete)? {
         let name = entry?.file_name();
-        let (from, to) = (complete.join(&name), volume.join(&name));
+        let from = complete.join(&name);
+        let to = volume.join(&name);
         match renameat2(AT_FDCWD, &from, AT_FDCWD, &to, RenameFlags::RENAME_NOREPLACE) {
             // Keep a file that a running task has created meanwhile.
             Err(Errno::EEXIST) => {}

@@ -56,7 +56,8 @@ impl Core {
             return;
         };
         let Some(executor) = self.executors.get(key) else { return };
-        let (container, resources) = (executor.container().clone(), executor.resources().clone());
+        let container = executor.container().clone();
+        let resources = executor.resources().clone();
         self.persist_container(&container);
         let update = Effect::Update {
             container: container.clone(),

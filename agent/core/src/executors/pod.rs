@@ -49,7 +49,8 @@ impl Core {
     fn launch_group(&mut self, key: &ExecutorKey, group: Batch) {
         let Some(pod) = self.pod(key).map(Executor::container).cloned() else { return };
         let Some(framework) = self.frameworks.info(&key.0).cloned() else { return };
-        let (mut launches, mut changes) = (Vec::new(), Vec::new());
+        let mut launches = Vec::new();
+        let mut changes = Vec::new();
         for task in group.tasks.into_iter().map(|id| (key.0.clone(), id)) {
             let Some(original) = self.update_task(&task, Task::deliver) else { continue };
             let container = ContainerId::from(format!("{pod}.{}", self.ids.next_uuid()));
@@ -92,7 +93,8 @@ impl Core {
         if self.pod(&key).is_none() || status.state() == TaskState::TaskFinished {
             return;
         }
-        let (group, state) = (position(task), status.state().as_str_name());
+        let group = position(task);
+        let state = status.state().as_str_name();
         let message = format!("Killed because task '{}' of its group ended with {state}", ended.1);
         let must_end = |other: &Task| position(other) == group && !other.is_being_killed();
         for other in self.executors.task_keys(&key) {
@@ -143,9 +145,10 @@ impl Core {
     ) {
         let exists = matches!(state, ObservedState::Launching | ObservedState::Running { .. });
         let Some(pod) = self.pod(key) else { return };
-        let lost = match exists {
-            true => self.queued_without_secrets(key),
-            false => pod.queued_with_groups(key, |_| true),
+        let lost = if exists {
+            self.queued_without_secrets(key)
+        } else {
+            pod.queued_with_groups(key, |_| true)
         };
         for task in lost {
             let message = "The agent was restarted before it started the task";

@@ -111,7 +111,8 @@ impl Core {
 
     fn deliver_batch(&mut self, key: &ExecutorKey, batch: Batch) {
         let keys: Vec<TaskKey> = batch.tasks.into_iter().map(|id| (key.0.clone(), id)).collect();
-        let (mut tasks, mut changes) = (Vec::new(), Vec::new());
+        let mut tasks = Vec::new();
+        let mut changes = Vec::new();
         for task in &keys {
             tasks.extend(self.update_task(task, Task::deliver));
             self.record_task(task, &mut changes);

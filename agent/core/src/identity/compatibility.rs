@@ -138,7 +138,8 @@ fn check_additive(before: &v1::AgentInfo, after: &v1::AgentInfo) -> Result<(), R
     if before.domain.is_some() && before.domain != after.domain {
         return Err(incompatible("domain", domain_text(before), domain_text(after)));
     }
-    let (old, new) = (resources(before), resources(after));
+    let old = resources(before);
+    let new = resources(after);
     for resource in old.iter() {
         if !new.contains(&old.filter(|other| other == resource)) {
             let is_same_kind = |other: &Resource| {
@@ -153,7 +154,8 @@ fn check_additive(before: &v1::AgentInfo, after: &v1::AgentInfo) -> Result<(), R
             ));
         }
     }
-    let (old, new) = (attributes(before), attributes(after));
+    let old = attributes(before);
+    let new = attributes(after);
     for attribute in old.iter() {
         if !new
             .iter()
@@ -320,7 +322,8 @@ mod tests {
 
     #[test]
     fn error_names_change_and_next_step() {
-        let (old, more) = (info("cpus:4", ""), info("cpus:8", ""));
+        let old = info("cpus:4", "");
+        let more = info("cpus:8", "");
         let error = check(ReconfigurationPolicy::Equal, &old, &more).expect_err("grew");
         assert_eq!(
             error.to_string(),

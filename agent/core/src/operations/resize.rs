@@ -37,7 +37,8 @@ struct PendingResize {
 impl Resizes {
     pub(super) fn insert(&mut self, request: Request) {
         let Some(resize) = &request.info.resize else { return };
-        let (key, size) = (key_of(resize), resize.size.clone());
+        let key = key_of(resize);
+        let size = resize.size.clone();
         self.by_task.insert(key, PendingResize { request, size, has_started: false });
     }
 
@@ -107,7 +108,8 @@ impl Core {
         self.resizes.by_task.get_mut(key)?.has_started = true;
         // Until the result is known, neither size may be lent.
         let needed = from.resources.clone() + to.resources.without(&from.resources);
-        let (resize, after) = (Box::new(Resize { from, to }), self.output.position());
+        let resize = Box::new(Resize { from, to });
+        let after = self.output.position();
         let effect = Effect::Resize { container: container.clone(), resize, after };
         self.lending.submit(&container, &needed, effect, &mut self.output);
         Some(())
@@ -135,7 +137,8 @@ impl Core {
     /// checkpoint write.
     fn record_size(&mut self, now: Now, key: &TaskKey, size: v1::TaskSize) -> Vec<Change> {
         let Some(task) = self.tasks.get(key) else { return Vec::new() };
-        let (info, container) = (resized(task.info(), &size), task.container().cloned());
+        let info = resized(task.info(), &size);
+        let container = task.container().cloned();
         // The copy of the latest status keeps the results of the task's checks.
         let running = task
             .latest()

@@ -200,7 +200,8 @@ impl Ledger {
 
     /// Returns the highest regular CPU use of the last minute, in thousandths.
     fn peak_use(&self) -> i64 {
-        let (mut requested, mut used) = (0, [0; HISTORY]);
+        let mut requested = 0;
+        let mut used = [0; HISTORY];
         for entry in self.entries.values() {
             if entry.unproven > 0 || entry.is_revocable {
                 requested += entry.request.regular.cpus.thousandths();

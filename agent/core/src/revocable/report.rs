@@ -59,7 +59,8 @@ impl Reporter {
         let is_large = |change: Amount| {
             is_large(change.cpus, reported.cpus) || is_large(change.mem_mb, reported.mem_mb)
         };
-        let (increase, decrease) = (pool - reported, reported - pool);
+        let increase = pool - reported;
+        let decrease = reported - pool;
         let reports_decrease = std::mem::take(&mut self.reports_any_decrease) || is_large(decrease);
         if is_large(increase) && now.reached(self.next_increase_ns) {
             self.next_increase_ns = now.plus(INCREASE_INTERVAL);

@@ -88,7 +88,8 @@ impl Core {
 
     fn resume_command(&mut self, now: Now, key: &TaskKey, id: &ContainerId, state: ObservedState) {
         let Some(task) = self.tasks.get(key) else { return };
-        let (was_running, killed) = (task.is_running(), task.is_being_killed());
+        let was_running = task.is_running();
+        let killed = task.is_being_killed();
         match state {
             ObservedState::NotStarted | ObservedState::Failed { .. } if was_running => {
                 self.container_exited(now, id, CommandExit::Unknown);

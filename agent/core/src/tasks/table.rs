@@ -72,7 +72,8 @@ impl Tasks {
         change: impl FnOnce(&mut Task) -> R,
     ) -> Option<R> {
         let task = self.by_key.get_mut(key)?;
-        let (bytes, deadlines) = (task.bytes(), task.deadlines());
+        let bytes = task.bytes();
+        let deadlines = task.deadlines();
         let result = change(task);
         frameworks.resize_member(&key.0, task.top_level_role(), bytes, task.bytes());
         reschedule(&mut self.timers, key, deadlines, task.deadlines());

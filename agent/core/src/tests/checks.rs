@@ -126,7 +126,8 @@ fn world_with_lifecycle(
 fn task_is_healthy_only_while_all_health_checks_pass() {
     let lifecycle = Lifecycle { health_checks: vec![quick_health()], ..Lifecycle::default() };
     let (mut world, container) = world_with_lifecycle(Some(quick_health()), lifecycle);
-    let (first, second) = (CheckKind::Health, CheckKind::FurtherHealth(0));
+    let first = CheckKind::Health;
+    let second = CheckKind::FurtherHealth(0);
     for (kind, outcome, reported) in [
         (first, PASS, None),
         (second, PASS, Some(true)),

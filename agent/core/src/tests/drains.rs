@@ -23,7 +23,8 @@ pub(super) fn drain(world: &mut World, max_grace: Option<f64>, mark_gone: bool) 
 #[test]
 fn drain_kills_every_task_with_draining_reason() {
     let mut world = World::registered();
-    let (running, launching) = (world.running("t"), world.launched("u"));
+    let running = world.running("t");
+    let launching = world.launched("u");
     world.transcript();
     drain(&mut world, None, false);
     let lines = world.transcript();

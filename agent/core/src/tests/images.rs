@@ -6,7 +6,8 @@ use super::*;
 
 impl World {
     pub(super) fn pulling(&mut self, container: &ContainerId, progress: &str) {
-        let (container, progress) = (container.clone(), progress.to_owned());
+        let container = container.clone();
+        let progress = progress.to_owned();
         self.handle(Input::Container(ContainerEvent::Pulling { container, progress }));
     }
 

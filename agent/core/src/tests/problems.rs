@@ -8,7 +8,8 @@ use crate::{Effect, Input};
 
 #[test]
 fn master_learns_of_changes_before_during_and_after_registration() {
-    let (mut world, mut full) = (World::new(), AgentProblems::default());
+    let mut world = World::new();
+    let mut full = AgentProblems::default();
     full.set(ProblemKind::Disk, Some("free some space"));
     world.handle(Input::Problems(full.clone()));
     world.handle(Input::LinkUp { link: LINK });

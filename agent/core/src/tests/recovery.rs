@@ -172,7 +172,8 @@ fn grace_period_runs_while_agent_is_down() {
 fn reports_limit_exceeded_while_agent_was_down() {
     let mut world = World::registered();
     let container = world.running("t");
-    let (exit, limitation) = (CommandExit::Status(9), Some(out_of_memory()));
+    let exit = CommandExit::Status(9);
+    let limitation = Some(out_of_memory());
     world.restart(config(), &[(&container, ObservedState::Ended { exit, limitation })]);
     assert_eq!(world.latest("t").reason(), Reason::ContainerLimitationMemory);
 }

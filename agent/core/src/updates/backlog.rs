@@ -163,7 +163,8 @@ impl Updates {
         if is_terminal(status.state()) {
             return None;
         }
-        let (mut bytes, mut newest) = (status.encoded_len(), None);
+        let mut bytes = status.encoded_len();
+        let mut newest = None;
         for update in self.streams.pending(key) {
             bytes += update.body.bytes;
             newest = update.body.number;
@@ -186,7 +187,8 @@ impl Updates {
         number: Option<u64>,
     ) -> bool {
         let Some(uuid) = status.uuid.as_deref().and_then(Uuid16::from_slice) else { return false };
-        let (terminal, bytes) = (is_terminal(status.state()), memory_of(&status));
+        let terminal = is_terminal(status.state());
+        let bytes = memory_of(&status);
         let body = PendingUpdate {
             status: Box::new(status),
             after,

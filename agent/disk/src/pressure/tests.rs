@@ -90,7 +90,9 @@ fn negligible_growth_of_many_containers_adds_up() {
 fn waits_for_a_container_whose_end_frees_enough() {
     let start = [files(0), files(200)];
     let with = |ending| [files(50), Footprint { ending: Some(ending), ..files(200) }];
-    let (stopping, killed, gone) = (with(Ending::Stop), with(Ending::Kill), [files(50)]);
+    let stopping = with(Ending::Stop);
+    let killed = with(Ending::Kill);
+    let gone = [files(50)];
     assert_eq!(victim(900, &[&start, &start, &stopping, &stopping]), None);
     assert_eq!(victim(800, &[&start, &start, &stopping]), Some(0));
     for ended in [&killed[..], &gone] {

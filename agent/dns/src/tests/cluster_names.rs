@@ -56,7 +56,8 @@ async fn answers_known_names_and_denies_unrelated_names_whatever_the_master_does
 async fn without_master_only_name_of_instance_waits() {
     let master = Arc::new(FakeMaster::default());
     master.link.send_replace(Link::Closed);
-    let (table, cache) = (StableNames::default(), Cache::new(master));
+    let table = StableNames::default();
+    let cache = Cache::new(master);
     announce(&table, true);
     let at_once = |name| resolve(name, &table, &cache, || true).now_or_never();
     assert_eq!(at_once("example.org.shop.mezzo.internal"), Some(Some(Arc::default())));
@@ -66,7 +67,8 @@ async fn without_master_only_name_of_instance_waits() {
 #[tokio::test]
 async fn name_waits_for_snapshot_and_gives_instances_only_if_not_translated() {
     let master = Arc::new(FakeMaster::default());
-    let (table, cache) = (StableNames::default(), Cache::new(master.clone()));
+    let table = StableNames::default();
+    let cache = Cache::new(master.clone());
     table.set_syncing(true);
     let mut early = pin!(resolve(DB, &table, &cache, || true));
     assert_eq!(early.as_mut().now_or_never(), None);

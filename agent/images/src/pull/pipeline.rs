@@ -80,10 +80,12 @@ impl<'a> Pipeline<'a> {
     /// Returns the layers, bottom first.
     pub(super) async fn run(mut self) -> Result<Vec<Arc<Layer>>, PullError> {
         let slots = Semaphore::new(DOWNLOADS_MAX);
-        let (downloads, mut fetched) = (FuturesUnordered::new(), Vec::new());
+        let downloads = FuturesUnordered::new();
+        let mut fetched = Vec::new();
         for (step, input) in std::mem::take(&mut self.inputs) {
             let (sender, receiver) = oneshot::channel();
-            let (pipeline, slots) = (&self, &slots);
+            let pipeline = &self;
+            let slots = &slots;
             downloads.push(async move {
                 let _slot = slots.acquire().await;
                 let _ = sender.send(pipeline.fetch(step, input).await?);

@@ -32,7 +32,8 @@ impl PullRequest {
     /// Returns a request with the default settings: a cached image is accepted, and there are no
     /// task credentials, no tenant and no progress reports.
     pub fn new(reference: Reference) -> PullRequest {
-        let (owner, role) = (String::new(), String::new());
+        let owner = String::new();
+        let role = String::new();
         PullRequest {
             reference,
             always_pull: false,

@@ -45,8 +45,10 @@ pub(super) enum LayerSource {
 
 impl Source {
     pub(super) async fn open(pull: &Pull, reporter: &Reporter) -> Result<Source, PullError> {
-        let (config, reference) = (pull.config.clone(), pull.reference.clone());
-        let (credentials, reporter) = (pull.credentials.clone(), reporter.clone());
+        let config = pull.config.clone();
+        let reference = pull.reference.clone();
+        let credentials = pull.credentials.clone();
+        let reporter = reporter.clone();
         match pull.reference.location.clone() {
             Location::Registry { host, repository } => {
                 let open =

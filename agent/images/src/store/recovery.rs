@@ -165,7 +165,8 @@ impl Recovery<'_> {
 
     fn restore_file(&mut self, key: &str, record: FileRecord) -> Option<()> {
         let FileRecord { number, size_bytes, last_used_micros, holders } = record;
-        let (key, path) = (key.parse().ok()?, self.paths.file(number));
+        let key = key.parse().ok()?;
+        let path = self.paths.file(number);
         self.file_numbers.advance_past(number);
         require_exists(&path)?;
         let file = CachedFile::new(number, path, size_bytes);

@@ -47,9 +47,10 @@ pub(super) struct Retention {
 impl Retention {
     /// Returns the policy for a store that has been open for `uptime`.
     pub(super) fn at_uptime(self, uptime: Duration) -> Retention {
-        match uptime < self.max_age.min(EXPIRY_DELAY) {
-            true => Retention { max_age: Duration::MAX, ..self },
-            false => self,
+        if uptime < self.max_age.min(EXPIRY_DELAY) {
+            Retention { max_age: Duration::MAX, ..self }
+        } else {
+            self
         }
     }
 

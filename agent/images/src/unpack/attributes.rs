@@ -88,7 +88,8 @@ impl Attributes {
         name: &OsStr,
         is_symlink: bool,
     ) -> Result<(), Errno> {
-        let (uid, gid) = (Uid::from_raw(self.uid), Gid::from_raw(self.gid));
+        let uid = Uid::from_raw(self.uid);
+        let gid = Gid::from_raw(self.gid);
         chownat(directory, name, Some(uid), Some(gid), AtFlags::SYMLINK_NOFOLLOW)?;
         if !is_symlink {
             chmodat(directory, name, Mode::from_raw_mode(self.mode), AtFlags::empty())?;

@@ -68,7 +68,8 @@ impl DirectoryCopy<'_> {
     /// memory would be unbounded.
     fn copy(&self, node: &Node<'_>, to: &Path, linked: &Path) -> io::Result<()> {
         self.check_cancelled()?;
-        let (metadata, mut attributes) = (&node.metadata, Attributes::of(node)?);
+        let metadata = &node.metadata;
+        let mut attributes = Attributes::of(node)?;
         [attributes.uid, attributes.gid] = [attributes.uid, attributes.gid].map(self.map_id);
         // ACLs contain ids, which would name users of the host. File capabilities have no effect on
         // a volume.
@@ -128,7 +129,8 @@ mod tests {
     #[test]
     fn preserves_the_hard_links_of_many_files() {
         let root = tempfile::tempdir().unwrap();
-        let (data, copy) = (root.path().join("data"), root.path().join("copy"));
+        let data = root.path().join("data");
+        let copy = root.path().join("copy");
         fs::create_dir(&data).unwrap();
         for number in 0..4200 {
             let file = data.join(number.to_string());

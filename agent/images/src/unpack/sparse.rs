@@ -136,7 +136,8 @@ pub(super) fn check_extents(
     extents: &[Extent],
     stored_bytes: u64,
 ) -> Result<(), UnpackError> {
-    let (mut end, mut total) = (0, 0);
+    let mut end = 0;
+    let mut total = 0;
     for extent in extents {
         if extent.offset < end || extent.offset > size || extent.length > size - extent.offset {
             return Err(BAD_MAP);

@@ -32,12 +32,13 @@ fn repositories(agent: &Agent) -> Vec<String> {
 /// Bug 2 in `main.rs`: garbage collection must not remove the data of a running pull.
 #[tokio::test]
 async fn prune_keeps_the_layers_and_blobs_of_a_running_pull() {
-    let (agent, registry) = (Agent::new(), Registry::start());
+    let agent = Agent::new();
+    let registry = Registry::start();
     let files: [(&str, &[u8]); 4] = [("a", b"1"), ("b", b"2"), ("c", b"3"), ("d", b"4")];
     agent.pull(&registry.push("base", &TestImage::of_files(&files[..1]))).await.unwrap();
     let source = TestImage::of_files(&files);
-    let (reference, gate) =
-        (registry.push("app", &source), registry.hold_back(&source.layer_digest(2)));
+    let reference = registry.push("app", &source);
+    let gate = registry.hold_back(&source.layer_digest(2));
     let (image, ()) = tokio::join!(agent.pull(&reference), async {
         // Prune in the middle of the pull, when it holds each kind of data: layer 1 is shared with
         // the unused image `base`, and layer 2 is new. The fourth blob is downloaded but not
@@ -168,7 +169,8 @@ async fn images_expire_although_the_disk_has_room() {
 
 #[tokio::test]
 async fn full_disk_is_not_reached_by_deployments() {
-    let (disk, registry) = (Mount::ext4(64), Registry::start());
+    let disk = Mount::ext4(64);
+    let registry = Registry::start();
     let agent = Agent::with_config(|config| {
         config.directory = disk.path().join("store");
         config.disk_headroom = ImagesConfig::new("").disk_headroom;
@@ -188,7 +190,8 @@ async fn full_disk_is_not_reached_by_deployments() {
 /// Bug 8 in `main.rs`: a full disk must not leave partial layers.
 #[tokio::test]
 async fn full_disk_fails_the_pull_and_leaves_nothing_behind() {
-    let (disk, registry) = (Mount::ext4(64), Registry::start());
+    let disk = Mount::ext4(64);
+    let registry = Registry::start();
     let agent = on_small_disk(&disk);
     let too_large = archive([file("large", vec![0; 70 * MIB])]);
     let too_many = archive((0..1100).map(|number| file(&number.to_string(), "")));
@@ -213,7 +216,8 @@ async fn full_disk_removes_unused_images_and_tries_again() {
 
 #[tokio::test]
 async fn image_larger_than_the_disk_is_refused_before_any_download_or_eviction() {
-    let (agent, registry) = (Agent::new(), Registry::start());
+    let agent = Agent::new();
+    let registry = Registry::start();
     agent.load("cached", &zero_filled_image("a", 0)).await.unwrap();
     let mut image = zero_filled_image("b", 0);
     image.manifest["layers"][0]["size"] = (1_u64 << 60).into();
@@ -226,7 +230,8 @@ async fn image_larger_than_the_disk_is_refused_before_any_download_or_eviction()
 /// collection then evicted the images of all frameworks to make room for it.
 #[tokio::test]
 async fn sizes_that_an_image_only_claims_evict_nothing() {
-    let (disk, registry) = (Mount::ext4(64), Registry::start());
+    let disk = Mount::ext4(64);
+    let registry = Registry::start();
     let agent = on_small_disk(&disk);
     agent.load("cached", &zero_filled_image("a", 16)).await.unwrap();
 

@@ -228,7 +228,8 @@ async fn both_architectures_of_a_debian_index_equal_the_result_of_umoci() {
         TestImage::new(&[layer], Compression::Gzip)
             .configure(|config| config["architecture"] = architecture.into())
     };
-    let (amd64, arm64) = (build("busybox-static", "amd64"), build("base-files", "arm64"));
+    let amd64 = build("busybox-static", "amd64");
+    let arm64 = build("base-files", "arm64");
     let index = TestImage::index(&[&arm64, &amd64]);
     for (architecture, expected) in [("amd64", &amd64), ("arm64", &arm64)] {
         let agent = Agent::with_config(|config| config.architecture = architecture.to_owned());

@@ -14,7 +14,8 @@ use crate::support::{Agent, always_pull_request, request, wait_until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn thousand_concurrent_requests_need_one_pull() {
-    let (agent, registry) = (Agent::new(), Registry::start());
+    let agent = Agent::new();
+    let registry = Registry::start();
     let reference = registry.push("app", &TestImage::of_files(&[("a", b"1"), ("b", b"2")]));
     let pulls = JoinSet::from_iter((0..1000).map(|number| {
         let request = PullRequest { owner: format!("owner-{}", number % 7), ..request(&reference) };
@@ -27,8 +28,10 @@ async fn thousand_concurrent_requests_need_one_pull() {
 
 #[tokio::test]
 async fn images_with_repeated_and_shared_layers_download_each_blob_once() {
-    let (agent, registry) = (Agent::new(), Registry::start());
-    let (a, b) = (("a", &b"1"[..]), ("b", &b"2"[..]));
+    let agent = Agent::new();
+    let registry = Registry::start();
+    let a = ("a", &b"1"[..]);
+    let b = ("b", &b"2"[..]);
     let repeated = TestImage::of_files(&[a, b, a, a, a, a, b, a]);
     let shared = TestImage::of_files(&[a, b, a, a, a, a, b, a, ("c", b"3")]);
     let references = [registry.push("repeated", &repeated), registry.push("shared", &shared)];
@@ -40,7 +43,8 @@ async fn images_with_repeated_and_shared_layers_download_each_blob_once() {
 
 #[tokio::test]
 async fn images_with_the_same_layers_in_opposite_order_do_not_deadlock() {
-    let (agent, registry) = (Agent::new(), Registry::start());
+    let agent = Agent::new();
+    let registry = Registry::start();
     let mut files = ["a", "b", "c", "d", "e", "f", "g", "h"].map(|name| (name, name.as_bytes()));
     let forward = registry.push("forward", &TestImage::of_files(&files));
     files.reverse();
@@ -50,10 +54,12 @@ async fn images_with_the_same_layers_in_opposite_order_do_not_deadlock() {
 
 #[tokio::test]
 async fn pull_continues_after_its_first_request_is_cancelled() {
-    let (agent, registry) = (Agent::new(), Registry::start());
+    let agent = Agent::new();
+    let registry = Registry::start();
     let reference = registry.push("app", &TestImage::of_files(&[("a", b"1")]));
     let gate = registry.hold_back("/manifests/");
-    let (mut first, mut second) = (agent.pull(&reference).boxed(), agent.pull(&reference).boxed());
+    let mut first = agent.pull(&reference).boxed();
+    let mut second = agent.pull(&reference).boxed();
     tokio::select! {
         _ = &mut first => unreachable!(),
         () = wait_until(|| registry.count_gets("/manifests/") == 1) => {}
@@ -67,13 +73,14 @@ async fn pull_continues_after_its_first_request_is_cancelled() {
 
 #[tokio::test]
 async fn stalled_pulls_of_one_role_or_owner_do_not_block_another() {
-    let (agent, registry) = (Agent::new(), Registry::start());
+    let agent = Agent::new();
+    let registry = Registry::start();
     let image = TestImage::of_files(&[("a", b"1")]);
-    let (wanted, of_bank) = (registry.push("wanted", &image), registry.push("bank", &image));
+    let wanted = registry.push("wanted", &image);
+    let of_bank = registry.push("bank", &image);
     let stalled = Vec::from_iter((0..20).map(|n| registry.push(&format!("stalled{n}"), &image)));
-    registry.filter(|request, response| match request.is_get_of("stalled") {
-        true => response.deliver(Delivery::Stall(0)),
-        false => response,
+    registry.filter(|request, response| {
+        if request.is_get_of("stalled") { response.deliver(Delivery::Stall(0)) } else { response }
     });
     let pull_as = |owner: &str, role: &str, name| {
         agent.send(PullRequest { owner: owner.into(), role: role.into(), ..request(name) })
@@ -107,7 +114,8 @@ async fn stalled_pulls_of_one_role_or_owner_do_not_block_another() {
 
 #[tokio::test]
 async fn reports_progress_only_if_the_image_is_not_cached() {
-    let (agent, registry) = (Agent::new(), Registry::start());
+    let agent = Agent::new();
+    let registry = Registry::start();
     let source = TestImage::of_files(&[("a", b"1"), ("b", b"2")]);
     let reference = registry.push("app", &source);
     let with_progress = |sender| PullRequest { progress: Some(sender), ..request(&reference) };
@@ -128,7 +136,8 @@ async fn reports_progress_only_if_the_image_is_not_cached() {
 
 #[tokio::test]
 async fn forced_pull_follows_the_tag_and_downloads_only_new_layers() {
-    let (agent, registry) = (Agent::new(), Registry::start());
+    let agent = Agent::new();
+    let registry = Registry::start();
     let [old, new] = [b"1", b"2"].map(|version| TestImage::of_files(&[("a", b""), ("v", version)]));
     let reference = registry.push("app", &old);
     agent.pull(&reference).await.unwrap();

@@ -44,7 +44,8 @@ impl Host {
     fn archive(&self, recipes: &[Recipe]) -> Vec<u8> {
         let expand = |path: &str| path.replace(OUTSIDE, self.outside().to_str().unwrap());
         archive(recipes.iter().map(|(kind, path, target)| {
-            let (path, target) = (&expand(path), &expand(target));
+            let path = &expand(path);
+            let target = &expand(target);
             let entry = match kind {
                 0 => file(path, "new"),
                 1 => directory(path),
@@ -110,7 +111,9 @@ fn links_to_host_paths_resolve_inside_the_layer() {
                 let host = Host::new();
                 let link = (6, "a".to_owned(), target.to_owned());
                 let attack = (kind, if kind == 2 { "b" } else { path }.to_owned(), path.to_owned());
-                let (both, lower, upper) = ([link.clone(), attack.clone()], [link], [attack]);
+                let both = [link.clone(), attack.clone()];
+                let lower = [link];
+                let upper = [attack];
                 host.assert_contained(&[&lower[..], &upper, &both].map(|l| host.archive(l)));
             }
         }

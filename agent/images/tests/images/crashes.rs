@@ -72,7 +72,8 @@ async fn crash_at_every_step(directory: &Path, after_kill: impl Fn()) -> usize {
     let contents = [1, 2].map(|seed| Random(seed).bytes(100_000));
     let files = [("a", &contents[0][..]), ("b", &contents[1][..])];
     let reference = registry.push("app", &TestImage::of_files(&files));
-    let (mut complete_images, mut leases) = (0, 0);
+    let mut complete_images = 0;
+    let mut leases = 0;
     for step in 0.. {
         let store = directory.join(step.to_string());
         let mut child = Command::new(env::current_exe().unwrap());

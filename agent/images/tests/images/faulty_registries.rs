@@ -24,7 +24,8 @@ struct RegistryFixture {
 
 impl RegistryFixture {
     fn new() -> RegistryFixture {
-        let (registry, data) = (Registry::start(), Random(1).bytes(100_000));
+        let registry = Registry::start();
+        let data = Random(1).bytes(100_000);
         let image = TestImage::of_files(&[("data", &data)]);
         RegistryFixture { reference: registry.push("app", &image), registry, image, data }
     }
@@ -34,10 +35,14 @@ impl RegistryFixture {
         &self,
         change: impl Fn(usize, Response) -> Response + Send + Sync + 'static,
     ) {
-        let (layer, count) = (self.image.layer_digest(0), AtomicUsize::new(0));
-        self.registry.filter(move |request, response| match request.is_get_of(&layer) {
-            true => change(count.fetch_add(1, Ordering::SeqCst), response),
-            false => response,
+        let layer = self.image.layer_digest(0);
+        let count = AtomicUsize::new(0);
+        self.registry.filter(move |request, response| {
+            if request.is_get_of(&layer) {
+                change(count.fetch_add(1, Ordering::SeqCst), response)
+            } else {
+                response
+            }
         });
     }
 
@@ -75,7 +80,8 @@ fn partial_blob(agent: &Agent) -> PathBuf {
 
 #[tokio::test]
 async fn cancelled_pull_stops_and_resumes_after_a_restart() {
-    let (mut agent, fixture) = (Agent::new(), RegistryFixture::new());
+    let mut agent = Agent::new();
+    let fixture = RegistryFixture::new();
     fixture.abandon_pull(&agent).await;
     agent.restart();
     fixture.assert_pulls(&agent).await;
@@ -84,7 +90,8 @@ async fn cancelled_pull_stops_and_resumes_after_a_restart() {
 
 #[tokio::test]
 async fn damaged_partial_download_starts_again() {
-    let (mut agent, fixture) = (Agent::new(), RegistryFixture::new());
+    let mut agent = Agent::new();
+    let fixture = RegistryFixture::new();
     fixture.abandon_pull(&agent).await;
     fs::write(partial_blob(&agent), [0; 30_000]).unwrap();
     agent.restart();
@@ -94,7 +101,8 @@ async fn damaged_partial_download_starts_again() {
 #[tokio::test]
 async fn download_starts_again_if_the_registry_cannot_resume() {
     for status in [200, 206, 416] {
-        let (agent, fixture) = (Agent::new(), RegistryFixture::new());
+        let agent = Agent::new();
+        let fixture = RegistryFixture::new();
         fixture.abandon_pull(&agent).await;
         let blob = fixture.image.blobs[&fixture.image.layer_digest(0)].clone();
         fixture.filter_layer_responses(move |count, response| match count {
@@ -107,7 +115,8 @@ async fn download_starts_again_if_the_registry_cannot_resume() {
 
 #[tokio::test]
 async fn prune_reclaims_an_abandoned_download() {
-    let (agent, fixture) = (Agent::new(), RegistryFixture::new());
+    let agent = Agent::new();
+    let fixture = RegistryFixture::new();
     fixture.abandon_pull(&agent).await;
     wait_until(|| agent.images.prune(&[]).unwrap().bytes == 30_000).await;
     agent.assert_empty();
@@ -115,7 +124,8 @@ async fn prune_reclaims_an_abandoned_download() {
 
 #[tokio::test]
 async fn download_survives_more_interruptions_than_it_has_retries() {
-    let (agent, fixture) = (Agent::new(), RegistryFixture::new());
+    let agent = Agent::new();
+    let fixture = RegistryFixture::new();
     fixture.filter_layer_responses(|_, response| response.deliver(Delivery::Cut(10_000)));
     fixture.assert_pulls(&agent).await;
     assert_eq!(
@@ -152,7 +162,8 @@ async fn stalled_download_reports_its_retries_and_then_fails() {
 
 #[tokio::test]
 async fn retries_while_the_registry_is_overloaded() {
-    let (agent, fixture) = (Agent::new(), RegistryFixture::new());
+    let agent = Agent::new();
+    let fixture = RegistryFixture::new();
     fixture.filter_layer_responses(|count, response| match count {
         0 => Response::new(503, ""),
         1 => Response::new(429, ""),
@@ -163,7 +174,8 @@ async fn retries_while_the_registry_is_overloaded() {
 
 #[tokio::test]
 async fn cached_image_outlives_its_registry() {
-    let (agent, fixture) = (Agent::new(), RegistryFixture::new());
+    let agent = Agent::new();
+    let fixture = RegistryFixture::new();
     fixture.assert_pulls(&agent).await;
     let RegistryFixture { registry, reference, .. } = fixture;
     drop(registry);
@@ -177,7 +189,8 @@ async fn refuses_wrong_layers_and_keeps_nothing() {
     let changes: [fn(&mut Vec<u8>); 3] =
         [|body| body[5000] ^= 1, |body| body.truncate(5000), |body| body.resize(1 << 20, 0)];
     for change in changes {
-        let (agent, fixture) = (Agent::new(), RegistryFixture::new());
+        let agent = Agent::new();
+        let fixture = RegistryFixture::new();
         fixture.filter_layer_responses(move |_, mut response| {
             change(&mut response.body);
             response
@@ -189,7 +202,8 @@ async fn refuses_wrong_layers_and_keeps_nothing() {
 
 #[tokio::test]
 async fn refuses_wrong_manifests_without_quoting_them() {
-    let (agent, fixture) = (Agent::new(), RegistryFixture::new());
+    let agent = Agent::new();
+    let fixture = RegistryFixture::new();
     let pinned = format!("{}@{}", fixture.reference, digest("other"));
     let internal = r#"{"schemaVersion": "internal secret"}"#;
     for (reference, status, body, expected) in [
@@ -208,7 +222,8 @@ async fn refuses_wrong_manifests_without_quoting_them() {
 
 #[tokio::test]
 async fn refuses_endless_and_invalid_redirects() {
-    let (agent, fixture) = (Agent::new(), RegistryFixture::new());
+    let agent = Agent::new();
+    let fixture = RegistryFixture::new();
     for (location, expected) in
         [("?again", "more than 10 times"), ("file:///etc/passwd", "invalid")]
     {

@@ -32,7 +32,9 @@ fn counts_bytes_of_cached_files_until_they_are_pruned() {
 
 #[test]
 fn concurrent_callers_share_one_fill() {
-    let (agent, fills, start) = (Agent::new(), AtomicUsize::new(0), Barrier::new(20));
+    let agent = Agent::new();
+    let fills = AtomicUsize::new(0);
+    let start = Barrier::new(20);
     let fill = |mut file: &File| {
         fills.fetch_add(1, Ordering::SeqCst);
         file.write_all(b"content")
@@ -53,7 +55,9 @@ fn concurrent_callers_share_one_fill() {
 
 #[test]
 fn waiting_caller_can_cancel_or_take_over_a_failed_fill() {
-    let (agent, started, may_fail) = (Agent::new(), Once::new(), Once::new());
+    let agent = Agent::new();
+    let started = Once::new();
+    let may_fail = Once::new();
     thread::scope(|scope| {
         let failing = scope.spawn(|| {
             agent.images.cached_file("key", &|| false, |mut file| {

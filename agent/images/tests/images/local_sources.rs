@@ -105,7 +105,8 @@ async fn default_registry_may_be_a_directory_of_archives() {
 /// Bug 9 in `main.rs`: an image must not read other files of the host.
 #[tokio::test]
 async fn reads_nothing_outside_the_allowed_directories() {
-    let (agent, other) = (Agent::new(), Agent::new());
+    let agent = Agent::new();
+    let other = Agent::new();
     let private = sample().write_layout(&other.path("private"));
     symlink(other.path("private"), agent.path("link")).unwrap();
     let linked = format!("oci:{}", agent.path("link").display());
@@ -132,8 +133,8 @@ async fn refuses_unusable_images_with_a_reason() {
     };
     let configured = |field: &str, value| sample().configure(|config| config[field] = value);
     let encrypted = "application/vnd.oci.image.layer.v1.tar+gzip+encrypted";
-    let (s390x, v4) =
-        (configured("architecture", json!("s390x")), configured("variant", json!("v4")));
+    let s390x = configured("architecture", json!("s390x"));
+    let v4 = configured("variant", json!("v4"));
     let mut damaged = sample();
     damaged.blobs.get_mut(&sample().layer_digest(1)).unwrap()[1536] ^= 1;
     for (image, expected) in [

@@ -82,11 +82,14 @@ async fn sends_the_current_password_to_a_real_default_registry() {
 
 #[tokio::test]
 async fn sends_no_credentials_to_a_redirect_or_to_a_url_in_the_manifest() {
-    let (agent, registry, storage) = (Agent::new(), Registry::start(), Registry::start_on(FOREIGN));
+    let agent = Agent::new();
+    let registry = Registry::start();
+    let storage = Registry::start_on(FOREIGN);
     let mut image = sample();
     image.manifest["layers"][0]["urls"] = json!([format!("http://{}/foreign", storage.host())]);
     storage.push("app", &image);
-    let (reference, storage_host) = (registry.push("app", &image), storage.host());
+    let reference = registry.push("app", &image);
+    let storage_host = storage.host();
     registry.filter(move |request, mut response| {
         if request.is_get_of("/blobs/") {
             let location = format!("http://{storage_host}{}", request.target);
@@ -110,7 +113,8 @@ async fn sends_no_credentials_to_a_redirect_or_to_a_url_in_the_manifest() {
 
 #[tokio::test]
 async fn sends_credentials_to_a_foreign_token_service_only_if_it_is_configured() {
-    let (agent, registry) = (Agent::new(), Registry::start());
+    let agent = Agent::new();
+    let registry = Registry::start();
     let service = Server::start(FOREIGN, |request| {
         only_for_alice(request, Response::new(200, r#"{"token": "granted"}"#))
     });
@@ -133,7 +137,8 @@ async fn sends_credentials_to_a_foreign_token_service_only_if_it_is_configured()
 /// The agent then fetched the machine's cloud token and sent it to the registry.
 #[tokio::test]
 async fn forwards_no_token_of_a_foreign_service_without_tls() {
-    let (agent, registry) = (Agent::new(), Registry::start());
+    let agent = Agent::new();
+    let registry = Registry::start();
     let metadata = Server::start(FOREIGN, |_| Response::new(200, r#"{"access_token": "cloud"}"#));
     let reference = registry.push("app", &sample());
     let realm = format!("Bearer realm=\"http://{}/token\"", metadata.host());
@@ -146,7 +151,8 @@ async fn forwards_no_token_of_a_foreign_service_without_tls() {
 
 #[tokio::test]
 async fn does_not_quote_invalid_credentials() {
-    let (agent, registry) = (Agent::new(), Registry::start());
+    let agent = Agent::new();
+    let registry = Registry::start();
     registry.filter(only_for_alice);
     let request = with_secret(&registry.push("app", &sample()), r#"{"auths": "hunter2"}"#);
     assert!(!format!("{request:?}").contains("hunter2"));
@@ -174,7 +180,8 @@ async fn runs_the_credential_helpers_of_the_agent_but_not_of_a_task() {
         let output = run(child.env(IS_CHILD, "1").env("PATH", agent.path("bin")));
         return assert!(String::from_utf8_lossy(&output).contains("1 passed"));
     }
-    let (known, unknown) = (Registry::start(), Registry::start_on(FOREIGN));
+    let known = Registry::start();
+    let unknown = Registry::start_on(FOREIGN);
     let [reference, other] = [&known, &unknown].map(|registry| {
         registry.filter(only_for_alice);
         registry.push("app", &sample())

@@ -55,7 +55,8 @@ async fn falls_back_to_the_registry_and_keeps_its_credentials_from_mirrors() {
 #[tokio::test]
 async fn trusts_a_private_ca_only_if_it_is_configured() {
     let agent = Agent::new();
-    let (authority, key) = (certificate_authority(), KeyPair::generate().unwrap());
+    let authority = certificate_authority();
+    let key = KeyPair::generate().unwrap();
     let parameters = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
     let tls = json!({
         "certificate": agent.write("cert.pem", parameters.signed_by(&key, &authority).unwrap().pem()),
@@ -77,7 +78,8 @@ async fn trusts_a_private_ca_only_if_it_is_configured() {
 
 #[tokio::test]
 async fn rejects_registry_whose_certificates_form_too_many_paths() {
-    let (agent, key) = (Agent::new(), KeyPair::generate().unwrap());
+    let agent = Agent::new();
+    let key = KeyPair::generate().unwrap();
     let authorities = [(); 8].map(|()| certificate_authority());
     let parameters = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
     let mut chain = parameters.signed_by(&key, &authorities[0]).unwrap().pem();
@@ -95,7 +97,8 @@ async fn rejects_registry_whose_certificates_form_too_many_paths() {
 
 #[tokio::test]
 async fn does_not_fall_back_to_http_if_https_is_configured() {
-    let (agent, registry) = (Agent::new(), Registry::start());
+    let agent = Agent::new();
+    let registry = Registry::start();
     let reference = registry.push("app", &sample());
     agent.write("hosts/_default/hosts.toml", format!("server = \"https://{}\"", registry.host()));
     assert_fails(agent.pull(&reference).await, "does not use TLS");

@@ -22,9 +22,12 @@ impl TenantFixture {
     fn new() -> TenantFixture {
         let registry = Registry::start();
         let private = TestImage::of_files(&[("key", b"private"), ("more", b"")]);
-        registry.filter(|request, response| match request.target.contains("/private/") {
-            true => only_for_alice(request, response),
-            false => response,
+        registry.filter(|request, response| {
+            if request.target.contains("/private/") {
+                only_for_alice(request, response)
+            } else {
+                response
+            }
         });
         TenantFixture {
             agent: Agent::new(),
@@ -143,7 +146,8 @@ async fn preimage_of_a_chain_id_does_not_reveal_its_layer() {
 
 #[tokio::test]
 async fn another_registry_cannot_finish_a_private_download() {
-    let (fixture, hostile) = (TenantFixture::new(), Registry::start());
+    let fixture = TenantFixture::new();
+    let hostile = Registry::start();
     let layer = fixture.private.layer_digest(0);
     fixture.registry.filter(move |request, response| match request.header("range") {
         _ if !request.is_get_of(&layer) => response,
@@ -159,7 +163,8 @@ async fn another_registry_cannot_finish_a_private_download() {
 
 #[tokio::test]
 async fn forged_layer_does_not_poison_the_cache() {
-    let (fixture, hostile) = (TenantFixture::new(), Registry::start());
+    let fixture = TenantFixture::new();
+    let hostile = Registry::start();
     let forgery = hostile.push("app", &fixture.forgery());
     assert_fails(fixture.agent.pull(&forgery).await, "does not match its digest");
     fixture.agent.assert_empty();
@@ -168,7 +173,8 @@ async fn forged_layer_does_not_poison_the_cache() {
 
 #[tokio::test]
 async fn sources_that_deliver_the_same_content_share_its_layers() {
-    let (fixture, other) = (TenantFixture::new(), Registry::start());
+    let fixture = TenantFixture::new();
+    let other = Registry::start();
     let private = fixture.pull_as("alice").await.unwrap();
     let copy = fixture.agent.pull(&other.push("copy", &fixture.private)).await.unwrap();
     assert_eq!(copy.layers(), private.layers());

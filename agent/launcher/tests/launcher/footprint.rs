@@ -27,7 +27,8 @@ fn many_launches_leave_nothing_behind() {
         let script = format!("exit {}", number % 100);
         fixture.shell(&format!("c{number}"), &script).launch_to(std::os::fd::AsFd::as_fd(&null));
     }
-    let (mut started, mut exited) = (BTreeSet::new(), BTreeSet::new());
+    let mut started = BTreeSet::new();
+    let mut exited = BTreeSet::new();
     while exited.len() < LAUNCH_COUNT {
         match fixture.next_event() {
             Event::Started { container, .. } => {
@@ -78,7 +79,9 @@ fn init_is_tiny() {
         pids.push(fixture.container(&id, &["sleep", "1000"]).launch().0);
         fixture.expect_started(&id);
     }
-    let (mut resident, mut private, mut proportional) = (0, 0, 0);
+    let mut resident = 0;
+    let mut private = 0;
+    let mut proportional = 0;
     for pid in &pids {
         let rollup = PathBuf::from(format!("/proc/{pid}/smaps_rollup"));
         resident = resident.max(kilobytes(&rollup, "Rss"));

@@ -108,7 +108,8 @@ fn check_unharmed(fixture: &Fixture, launcher: i32, before: &[i32]) {
         std::thread::yield_now();
     }
     let status = PathBuf::from(format!("/proc/{launcher}/status"));
-    let (resident, peak) = (kilobytes(&status, "VmRSS"), kilobytes(&status, "VmHWM"));
+    let resident = kilobytes(&status, "VmRSS");
+    let peak = kilobytes(&status, "VmHWM");
     println!("launcher: {resident} kB resident, {peak} kB at most");
     assert!(
         resident <= MAX_RETAINED_KB && peak <= MAX_PEAK_KB,

@@ -47,8 +47,8 @@ fn next_agent_inherits_sockets_with_their_packets_also_after_an_upgrade() {
     let mut fixture = Fixture::new();
     let socket = UdpSocket::bind("127.0.0.1:0").expect("bind");
     socket.send_to(b"query", socket.local_addr().expect("address")).expect("send");
-    let (store, client) =
-        (SocketStore::default(), Arc::new(fixture.client.take().expect("client")));
+    let store = SocketStore::default();
+    let client = Arc::new(fixture.client.take().expect("client"));
     store.attach(&client).expect("attach");
     for name in ["kept", "removed", "unused"] {
         store.insert(name, socket.as_fd(), socket.as_fd()).expect("insert");

@@ -88,7 +88,8 @@ impl Drop for FrozenCgroup {
 fn upgrade_preserves_state() {
     let frozen = FrozenCgroup::new("upgrade");
     let fixture = Fixture::new();
-    let (original, next) = (fixture.launcher.program.clone(), compatible_binary(&fixture, "next"));
+    let original = fixture.launcher.program.clone();
+    let next = compatible_binary(&fixture, "next");
     let pid = fixture.launcher_pid();
     let ticks = start_time(pid).expect("start time");
 
@@ -295,7 +296,8 @@ fn kill_during_upgrade_acts_like_a_crash() {
         let process = PidFd::open(pid).expect("the container");
         let launcher_pid = fixture.client().hello().expect("hello").pid;
         let launcher_process = PidFd::open(launcher_pid).expect("the launcher");
-        let (next, client) = (launcher(&fixture, &next), fixture.client());
+        let next = launcher(&fixture, &next);
+        let client = fixture.client();
         let outcome = std::thread::scope(|scope| {
             let upgrading = scope.spawn(|| next.upgrade(client));
             launcher_process.signal(SIGKILL).expect("kill");

@@ -51,7 +51,8 @@ impl Element {
         let Some(target) = target else {
             return format!("add element inet {table} {set} {{ {key} }}\n");
         };
-        let (chain, family) = (self.chain(), if target.is_ipv4() { "ip" } else { "ip6" });
+        let chain = self.chain();
+        let family = if target.is_ipv4() { "ip" } else { "ip6" };
         format!(
             "add chain inet {table} {chain}\n\
              add rule inet {table} {chain} meta l4proto {protocol} dnat {family} to {target}\n\

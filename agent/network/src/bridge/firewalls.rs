@@ -64,7 +64,8 @@ pub(super) fn remedy() -> String {
 /// Returns the firewalls that drop by default, followed by the firewalls that may have a rule that
 /// drops.
 fn suspects(chains: &[Message]) -> Vec<Firewall> {
-    let (mut strict, mut lenient) = (BTreeSet::new(), BTreeSet::new());
+    let mut strict = BTreeSet::new();
+    let mut lenient = BTreeSet::new();
     for chain in chains {
         let Some(firewall) = owner_of_forward_chain(chain, chains) else { continue };
         let drops = chain.attributes.number(CHAIN_POLICY) == Some(libc::NF_DROP as u32);
@@ -89,7 +90,8 @@ fn owner_of_forward_chain(chain: &Message, chains: &[Message]) -> Option<Firewal
         libc::NFPROTO_IPV4 => "ip",
         _ => return None,
     };
-    let (table, name) = (chain.attributes.text(TABLE_NAME)?, chain.attributes.text(CHAIN_NAME)?);
+    let table = chain.attributes.text(TABLE_NAME)?;
+    let name = chain.attributes.text(CHAIN_NAME)?;
     let hook = chain.attributes.nested(CHAIN_HOOK)?.number(HOOK_NUMBER)?;
     if hook != libc::NF_INET_FORWARD as u32 || table.starts_with(PREFIX) {
         return None;

@@ -46,7 +46,8 @@ mod tests {
     fn reports_only_lasting_faults_and_clears_them_at_once() {
         let mut health = Health::new(None);
         let mut record = |fault: Option<&str>| health.record(fault.map(str::to_owned));
-        let (firewall, sysctl) = (Some("firewall"), Some("sysctl"));
+        let firewall = Some("firewall");
+        let sysctl = Some("sysctl");
         assert_eq!([firewall, firewall, None].map(&mut record), [false; 3]);
         assert_eq!([firewall; 4].map(&mut record), [false, false, true, false]);
         assert_eq!([sysctl, None, None].map(&mut record), [true, true, false]);

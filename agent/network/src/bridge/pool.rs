@@ -38,7 +38,8 @@ impl Lease {
     }
 
     pub(crate) fn attachment(&self) -> Attachment {
-        let (addresses, ports) = (self.addresses().collect(), self.mappings().copied().collect());
+        let addresses = self.addresses().collect();
+        let ports = self.mappings().copied().collect();
         let gateway = self.subnets.gateway_v4().into();
         let is_cluster = self.access.is_some();
         Attachment {

@@ -40,7 +40,8 @@ impl Shared {
             span(&id).in_scope(|| self.resume(id, record));
         }
         for (id, record) in ended {
-            let (span, resources) = (span(&id), Resources { record, ..Resources::default() });
+            let span = span(&id);
+            let resources = Resources { record, ..Resources::default() };
             tokio::spawn(self.clone().release(id, resources).instrument(span));
         }
         Ok(())

@@ -25,7 +25,8 @@ fn cannot_exceed_bandwidth() {
 #[test]
 fn cannot_spoof_source_address() {
     let machine = Machine::new();
-    let (remote, agent) = (machine.remote(), machine.agent(dual_stack()));
+    let remote = machine.remote();
+    let agent = machine.agent(dual_stack());
     let [attacker, neighbour, _victim] = ["a", "b", "c"].map(|id| agent.attach(id, bridge(&[])));
     machine.host.sh("echo 0 | tee /proc/sys/net/ipv4/conf/*/rp_filter");
     let attack = |own: &str, forged: &[&str], targets: [&str; 3]| {
@@ -82,8 +83,9 @@ fn cannot_reach_or_imitate_loopback_of_host() {
     machine.host.sh("echo 1 >/proc/sys/net/ipv4/conf/all/route_localnet");
     let attacker = machine.agent(Config::default()).attach("a", bridge(&[]));
     attacker.sh("echo 1 >/proc/sys/net/ipv4/conf/all/route_localnet; ip address flush lo; ip address add 127.0.0.9/32 dev eth0");
-    let (server, own, gateway) =
-        (machine.host.udp(ip("::"), 5051), attacker.ip(), attacker.gateway());
+    let server = machine.host.udp(ip("::"), 5051);
+    let own = attacker.ip();
+    let gateway = attacker.gateway();
     attacker.udp(own, 0).send_to(b"to loopback", "127.0.0.1:5051").unwrap();
     attacker.udp(ip("127.0.0.9"), 0).send_to(b"from loopback", (gateway, 5051)).unwrap();
     attacker.udp(own, 0).send_to(b"permitted", (gateway, 5051)).unwrap();
@@ -93,10 +95,12 @@ fn cannot_reach_or_imitate_loopback_of_host() {
 #[test]
 fn other_machine_reaches_neither_unmapped_ports_nor_dns() {
     let machine = Machine::new();
-    let (remote, agent) = (machine.remote(), machine.agent(Config::default()));
+    let remote = machine.remote();
+    let agent = machine.agent(Config::default());
     let container = agent.attach("a", bridge(&[8000]));
     remote.sh("ip route add default via 192.0.2.1");
-    let (attacker, server) = (remote.udp(ip("::"), 0), container.udp(ip("::"), 80));
+    let attacker = remote.udp(ip("::"), 0);
+    let server = container.udp(ip("::"), 80);
     attacker.send_to(b"direct", (container.ip(), 80)).unwrap();
     for port in [53, 1000] {
         attacker.send_to(b"?", (container.gateway(), port)).unwrap();
@@ -126,9 +130,12 @@ fn cannot_spoof_ipv4_address_while_agent_and_rules_are_gone() {
 #[test]
 fn cannot_use_mapped_or_privileged_port_of_host() {
     let machine = Machine::new();
-    let (remote, agent) = (machine.remote(), machine.agent(dual_stack()));
-    let (attacker, victim) = (agent.attach("a", bridge(&[])), agent.attach("b", bridge(&[8000])));
-    let (client, server) = (remote.udp(ip("::"), 4000), victim.udp(ip("::"), 80));
+    let remote = machine.remote();
+    let agent = machine.agent(dual_stack());
+    let attacker = agent.attach("a", bridge(&[]));
+    let victim = agent.attach("b", bridge(&[8000]));
+    let client = remote.udp(ip("::"), 4000);
+    let server = victim.udp(ip("::"), 80);
     let sockets = [8000, 700].map(|port| attacker.udp(ip("::"), port));
     for (host, remote) in [("192.0.2.1", "192.0.2.2"), ("2001:db8::1", "2001:db8::2")] {
         for socket in &sockets {
@@ -144,7 +151,8 @@ fn cannot_use_mapped_or_privileged_port_of_host() {
 #[test]
 fn host_does_not_become_a_router() {
     let machine = Machine::new();
-    let (outside, inside) = (routed_neighbour(&machine, 1), routed_neighbour(&machine, 2));
+    let outside = routed_neighbour(&machine, 1);
+    let inside = routed_neighbour(&machine, 2);
     let agent = machine.agent(dual_stack());
     let container = agent.attach("a", bridge(&[]));
     // This link stands for a CNI network or Docker.
@@ -164,7 +172,8 @@ fn host_does_not_become_a_router() {
 #[test]
 fn router_keeps_routing() {
     let machine = Machine::new();
-    let (outside, inside) = (routed_neighbour(&machine, 1), routed_neighbour(&machine, 2));
+    let outside = routed_neighbour(&machine, 1);
+    let inside = routed_neighbour(&machine, 2);
     machine.host.sh("echo 1 >/proc/sys/net/ipv4/ip_forward");
     machine.agent(dual_stack()).attach("a", bridge(&[]));
     outside.reach(Tcp, (ip("10.0.2.2"), 80), &inside);
@@ -173,7 +182,8 @@ fn router_keeps_routing() {
 /// Connects a machine with the addresses `10.0.N.2` and `fd0N::2`, whose default routes lead to the
 /// host.
 fn routed_neighbour(machine: &Machine, n: u8) -> Node {
-    let (host, neighbour) = (&machine.host, machine.host.run(Node::unshare));
+    let host = &machine.host;
+    let neighbour = machine.host.run(Node::unshare);
     host.sh(&format!("ip link add lan{n} type veth peer name lan{n} netns {}", neighbour.path()));
     for (node, end) in [(host, 1), (&neighbour, 2)] {
         node.sh(&format!(

@@ -36,8 +36,11 @@ fn unprivileged_user_binds_low_ports_and_pings() {
 #[test]
 fn mapped_port_is_reachable_from_everywhere() {
     let machine = Machine::new();
-    let (host, remote, agent) = (&machine.host, machine.remote(), machine.agent(dual_stack()));
-    let (server, neighbour) = (agent.attach("a", bridge(&[8000])), agent.attach("b", bridge(&[])));
+    let host = &machine.host;
+    let remote = machine.remote();
+    let agent = machine.agent(dual_stack());
+    let server = agent.attach("a", bridge(&[8000]));
+    let neighbour = agent.attach("b", bridge(&[]));
     assert_eq!(server.addresses(), [ip("10.208.0.2"), ip("fd00:1::2")]);
     for (client, target, source) in [
         (&remote, "192.0.2.1", "192.0.2.2"),
@@ -65,8 +68,8 @@ fn mapped_port_is_reachable_from_everywhere() {
 fn fragmented_datagrams_pass_loopback_mapping() {
     let machine = Machine::new();
     let container = machine.agent(Config::default()).attach("a", bridge(&[8000]));
-    let (client, server) =
-        (machine.host.udp(ip("127.0.0.1"), 0), container.udp(container.ip(), 80));
+    let client = machine.host.udp(ip("127.0.0.1"), 0);
+    let server = container.udp(container.ip(), 80);
     let mut datagram = [7; 5000];
     client.send_to(&datagram, "127.0.0.1:8000").unwrap();
     let (length, peer) = server.recv_from(&mut datagram).unwrap();
@@ -77,9 +80,11 @@ fn fragmented_datagrams_pass_loopback_mapping() {
 #[test]
 fn masquerades_only_traffic_that_leaves_the_machine() {
     let machine = Machine::new();
-    let (remote, agent) = (machine.remote(), machine.agent(dual_stack()));
+    let remote = machine.remote();
+    let agent = machine.agent(dual_stack());
     machine.host.sh("ip link set wire mtu 1400; ip route add default via 192.0.2.2");
-    let (client, neighbour) = (agent.attach("a", bridge(&[])), agent.attach("b", bridge(&[])));
+    let client = agent.attach("a", bridge(&[]));
+    let neighbour = agent.attach("b", bridge(&[]));
     assert!(client.sh("ip link show eth0").contains("mtu 1400"));
     for (target, server, source) in [
         ("192.0.2.2", &remote, "192.0.2.1"),
@@ -95,11 +100,11 @@ fn masquerades_only_traffic_that_leaves_the_machine() {
 #[test]
 fn dns_works_while_host_and_container_use_port_53() {
     let machine = Machine::new();
-    let (agent, _host_resolver) =
-        (machine.agent(Config::default()), machine.host.udp(ip("::"), 53));
+    let agent = machine.agent(Config::default());
+    let _host_resolver = machine.host.udp(ip("::"), 53);
     let container = agent.attach("a", bridge(&[]));
-    let (server, socket) =
-        ((container.attachment.dns.nameservers[0], 53), container.udp(ip("::"), 53));
+    let server = (container.attachment.dns.nameservers[0], 53);
+    let socket = container.udp(ip("::"), 53);
     socket.send_to(b"?", server).unwrap();
     assert_eq!([receive(&socket), container.fetch(server)], ["dns", "dns"]);
 }
@@ -107,7 +112,8 @@ fn dns_works_while_host_and_container_use_port_53() {
 #[test]
 fn udp_client_follows_reused_host_port() {
     let machine = Machine::new();
-    let (remote, agent) = (machine.remote(), machine.agent(dual_stack()));
+    let remote = machine.remote();
+    let agent = machine.agent(dual_stack());
     let client = remote.udp(ip("::"), 0);
     let assert_arrives_at = |server| {
         for target in ["192.0.2.1", "2001:db8::1"] {
@@ -153,7 +159,8 @@ fn rejects_invalid_requests_without_changing_the_host() {
     let _remote = machine.remote();
     let agent =
         machine.agent(Config { bridge_subnet: "192.0.0.0/16".parse().ok(), ..Config::default() });
-    let (mut combined, mut fixed) = (bridge(&[]), bridge(&[]));
+    let mut combined = bridge(&[]);
+    let mut fixed = bridge(&[]);
     combined.networks.extend(network("blue", &[]).networks);
     fixed.networks[0].addresses.push(ip("10.0.0.5"));
     agent.assert_fails("../a", bridge(&[]), "invalid container id");

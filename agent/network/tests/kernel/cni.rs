@@ -103,7 +103,8 @@ fn reference_plugins_map_ports_and_limit_bandwidth() {
 #[test]
 fn plugin_maps_port_on_only_its_address() {
     let machine = Machine::new();
-    let (remote, agent) = (machine.remote(), machine.agent(config(&machine)));
+    let remote = machine.remote();
+    let agent = machine.agent(config(&machine));
     define_blue(&machine, &[json!({"type": "portmap", "capabilities": {"portMappings": true}})]);
     let container = agent.attach("a", on_address("192.0.2.1", network("blue", &[8000])));
     remote.reach(Tcp, (ip("192.0.2.1"), 8000), &container);
@@ -122,7 +123,8 @@ fn joins_two_networks_with_fixed_address_and_dns_of_plugin() {
         "dns": {"nameservers": ["192.0.2.53"], "search": ["red.example"]},
     });
     fs::write(machine.path("red.conf"), old_format.to_string()).unwrap();
-    let (agent, mut request) = (machine.agent(config(&machine)), network("blue", &[]));
+    let agent = machine.agent(config(&machine));
+    let mut request = network("blue", &[]);
     request.networks[0].addresses.push(ip("10.77.0.42"));
     request.networks.extend(network("red", &[]).networks);
     let container = agent.attach("a", request.clone());
@@ -177,7 +179,8 @@ fn dying_plugin_leaks_nothing_and_gets_del_again() {
     let cases =
         "ADD) echo out of luck >&2; kill -9 $$;; DEL) echo >>attempts; [ $(wc -l <attempts) = 2 ]";
     define_blue(&machine, &[script_plugin(&machine, cases)]);
-    let (agent, mut request) = (machine.agent(config(&machine)), network("blue", &[]));
+    let agent = machine.agent(config(&machine));
+    let mut request = network("blue", &[]);
     request.networks[0].labels.push(("rack".into(), "7".into()));
     agent.assert_fails("a", request, "out of luck (signal: 9");
     assert_no_leaks(&machine, &agent);

@@ -28,7 +28,8 @@ fn repair(machine: &Machine, agent: &Agent, fragment: &str) {
 /// must pass both ways.
 fn assert_repairable(script: &str, fragment: &str, reload: &str) {
     let machine = Machine::new();
-    let (remote, agent) = (machine.remote(), machine.agent(Config::default()));
+    let remote = machine.remote();
+    let agent = machine.agent(Config::default());
     agent.attach("a", bridge(&[]));
     agent.detach("a");
     machine.host.sh(script);
@@ -41,7 +42,8 @@ fn assert_repairable(script: &str, fragment: &str, reload: &str) {
 }
 
 fn assert_has_dns(container: &Node) {
-    let (server, socket) = ((container.gateway(), 53), container.udp(ip("::"), 0));
+    let server = (container.gateway(), 53);
+    let socket = container.udp(ip("::"), 0);
     socket.connect(server).unwrap();
     socket.send(b"?").unwrap();
     assert_eq!([receive(&socket), container.fetch(server)], ["dns", "dns"]);

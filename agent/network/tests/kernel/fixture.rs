@@ -30,7 +30,8 @@ pub struct Machine {
 
 impl Machine {
     pub fn new() -> Machine {
-        let (host, directory) = (Node::unshare(), TempDir::new().unwrap());
+        let host = Node::unshare();
+        let directory = TempDir::new().unwrap();
         unshare(CloneFlags::CLONE_NEWNS).unwrap();
         host.sh(&format!(
             "mount --make-rslave /; mount -t tmpfs tmpfs {}; ip link set lo up; echo 0 | tee /proc/sys/net/ipv?/conf/all/forwarding",
@@ -85,8 +86,8 @@ impl Machine {
             .build()
             .unwrap();
         let store = Store::open(self.path(name), &Layout::new("agent", 1, [FAMILY])).unwrap();
-        let (pins, live) =
-            (self.path(&format!("{name}-pins")), live.iter().map(|id| id.to_string()).collect());
+        let pins = self.path(&format!("{name}-pins"));
+        let live = live.iter().map(|id| id.to_string()).collect();
         let networks = runtime.block_on(Networks::recover(
             config,
             store.clone(),
@@ -216,7 +217,8 @@ pub const LIMITS: Bandwidth = Bandwidth {
 pub fn assert_limited(host: &Node, container: &Node) {
     wait_until("both directions reach their lower bounds", || {
         let (outside, inside) = host.stream_to((ip("127.0.0.1"), 8000), container);
-        let (inbound, outbound) = (transfer(&outside, &inside), transfer(&inside, &outside));
+        let inbound = transfer(&outside, &inside);
+        let outbound = transfer(&inside, &outside);
         eprintln!("{inbound} bytes per second inbound, {outbound} outbound");
         assert!(inbound < 2.1e6 && outbound < 1.05e6);
         inbound >= 0.3e6 && outbound >= 0.15e6

@@ -9,7 +9,9 @@ use crate::node::{ip, receive};
 #[test]
 fn each_address_leads_to_its_own_container_also_after_a_restart() {
     let machine = Machine::new();
-    let (host, remote, agent) = (&machine.host, machine.remote(), machine.agent(dual_stack()));
+    let host = &machine.host;
+    let remote = machine.remote();
+    let agent = machine.agent(dual_stack());
     let resolver = host.udp(ip("127.0.0.53"), 53);
     // Wait until the IPv6 address is usable.
     host.udp(ip("2001:db8::1"), 0);
@@ -42,14 +44,16 @@ fn each_address_leads_to_its_own_container_also_after_a_restart() {
 #[test]
 fn other_machine_cannot_reach_port_on_loopback() {
     let machine = Machine::new();
-    let (remote, agent) = (machine.remote(), machine.agent(Config::default()));
+    let remote = machine.remote();
+    let agent = machine.agent(Config::default());
     let mut request = on_address("127.0.0.1", bridge(&[8000]));
     request.networks[0].ports.extend(&bridge(&[9000]).networks[0].ports);
     let container = agent.attach("a", request);
     remote.sh(
         "echo 1 >/proc/sys/net/ipv4/conf/all/route_localnet; ip route add default via 192.0.2.1",
     );
-    let (client, server) = (remote.udp(ip("192.0.2.2"), 0), container.udp(container.ip(), 80));
+    let client = remote.udp(ip("192.0.2.2"), 0);
+    let server = container.udp(container.ip(), 80);
     for target in ["127.0.0.1:8000", "192.0.2.1:8000", "192.0.2.1:9000"] {
         client.send_to(target.as_bytes(), target).unwrap();
     }
@@ -59,7 +63,8 @@ fn other_machine_cannot_reach_port_on_loopback() {
 #[test]
 fn refuses_foreign_address_gateway_and_other_ip_version() {
     let machine = Machine::new();
-    let (_remote, agent) = (machine.remote(), machine.agent(Config::default()));
+    let _remote = machine.remote();
+    let agent = machine.agent(Config::default());
     machine.host.sh("echo 1 | tee /proc/sys/net/ipv?/ip_nonlocal_bind");
     let _neighbour = agent.attach("a", bridge(&[]));
     for (id, address, reason) in [

@@ -96,7 +96,8 @@ impl Node {
         let peer = match protocol {
             Protocol::Tcp => self.stream_to(target, server).1.peer_addr().unwrap(),
             Protocol::Udp => {
-                let (client, server) = (self.udp(ip("::"), 0), server.udp(ip("::"), 80));
+                let client = self.udp(ip("::"), 0);
+                let server = server.udp(ip("::"), 80);
                 client.connect(target).unwrap();
                 client.send(b"request").unwrap();
                 let (_, peer) = server.recv_from(&mut []).unwrap();

@@ -14,7 +14,8 @@ fn with_all_features(host_port: u16) -> Request {
 #[test]
 fn restart_keeps_live_containers_and_removes_the_rest() {
     let machine = Machine::new();
-    let (host, agent) = (&machine.host, machine.agent(dual_stack()));
+    let host = &machine.host;
+    let agent = machine.agent(dual_stack());
     let live = agent.attach("live", Request { api_port: Some(5051), ..bridge(&[8000]) });
     let _ended = agent.attach("ended", with_all_features(9000));
     drop(agent);
@@ -44,7 +45,8 @@ fn restart_keeps_live_containers_and_removes_the_rest() {
 #[test]
 fn restart_restores_transit_filter_of_same_boot() {
     let machine = Machine::new();
-    let (host, _remote) = (&machine.host, machine.remote());
+    let host = &machine.host;
+    let _remote = machine.remote();
     let _container = machine.agent(dual_stack()).attach("a", bridge(&[]));
     let filter =
         || host.sh("nft -s list table ip mezzo_transit; nft -s list table ip6 mezzo_transit");
@@ -115,8 +117,8 @@ fn agents_share_a_machine() {
     let machine = Machine::new();
     let [first, second] =
         ["first", "second"].map(|name| machine.start(name, Config::default(), &[]));
-    let (client, server) =
-        (first.attach("a", bridge(&[8000])), second.attach("a", bridge(&[9000])));
+    let client = first.attach("a", bridge(&[8000]));
+    let server = second.attach("a", bridge(&[9000]));
     second.assert_fails("b", bridge(&[8000]), "already in use");
     assert_eq!(client.reach(Tcp, (server.ip(), 80), &server), client.ip());
     client.reach(Tcp, (client.gateway(), 9000), &server);

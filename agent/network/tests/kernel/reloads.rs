@@ -20,7 +20,9 @@ fn ruleset(machine: &Machine) -> String {
 #[test]
 fn rules_survive_flush_even_if_they_cannot_be_restored() {
     let machine = Machine::new();
-    let (host, remote, agent) = (&machine.host, machine.remote(), machine.agent(dual_stack()));
+    let host = &machine.host;
+    let remote = machine.remote();
+    let agent = machine.agent(dual_stack());
     let container = agent.attach("a", bridge(&[8000]));
     let routes = [
         (&remote, (ip("192.0.2.1"), 8000), &container),
@@ -44,7 +46,8 @@ fn rules_survive_flush_even_if_they_cannot_be_restored() {
 #[test]
 fn saved_ruleset_loads_over_changed_mappings_and_leaves_no_trace() {
     let machine = Machine::new();
-    let (host, agent) = (&machine.host, machine.agent(dual_stack()));
+    let host = &machine.host;
+    let agent = machine.agent(dual_stack());
     agent.attach("old", bridge(&[8000, 9000]));
     agent.attach("local", on_address("127.0.0.1", bridge(&[7000])));
     let file = save(&machine);
@@ -66,7 +69,8 @@ fn saved_ruleset_loads_over_changed_mappings_and_leaves_no_trace() {
 #[test]
 fn agent_without_containers_deletes_tables_of_earlier_boot() {
     let machine = Machine::new();
-    let (host, agent) = (&machine.host, machine.agent(dual_stack()));
+    let host = &machine.host;
+    let agent = machine.agent(dual_stack());
     host.sh("nft add table inet mezzo0_of_operator");
     agent.attach("a", bridge(&[8000]));
     let file = save(&machine);

@@ -29,7 +29,8 @@ impl ContainerCall {
     #[expect(deprecated, reason = "old Mesos clients still make the deprecated calls")]
     pub(in crate::api) fn parse(call: &Call) -> Result<Self, HttpError> {
         check_size(call)?;
-        let (kind, call) = (call.r#type(), call.clone());
+        let kind = call.r#type();
+        let call = call.clone();
         let missing = || missing_field(&kind.as_str_name().to_lowercase());
         let wait =
             |id, is_deprecated| parse_name(&id).map(|name| Self::Wait { name, is_deprecated });

@@ -174,9 +174,10 @@ impl ContainerApi {
             target.check_services(caller)?;
             input = self.input(target).await?;
         }
-        let events = match attach.no_output {
-            true => self.events(target, stream::empty()),
-            false => self.output(caller, target, attach.replay).await?,
+        let events = if attach.no_output {
+            self.events(target, stream::empty())
+        } else {
+            self.output(caller, target, attach.replay).await?
         };
         Ok(Session { input, events })
     }

@@ -135,7 +135,8 @@ impl ContainerApi {
         let id = first
             .and_then(|call| call.container_id)
             .ok_or_else(|| missing_field("attach_container_input.container_id"))?;
-        let (caller, name) = (Caller::of(&parts.extensions), parse_name(&id)?);
+        let caller = Caller::of(&parts.extensions);
+        let name = parse_name(&id)?;
         let attach = async {
             let target = self.find(&name)?;
             target.check(&caller, Action::AttachContainersInput)?;

@@ -183,7 +183,8 @@ impl ContainerApi {
         target: &Target,
         output: impl Stream<Item = Result<Output, FileError>> + Send + 'static,
     ) -> Events {
-        let (api, target) = (self.clone(), target.clone());
+        let api = self.clone();
+        let target = target.clone();
         let end = stream::once(async move { Ok(Event::Ended(api.termination(&target).await)) });
         output.map_ok(Event::Output).chain(end).boxed()
     }

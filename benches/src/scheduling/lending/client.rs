@@ -43,7 +43,9 @@ impl Client {
         count: Option<usize>,
     ) -> Result<Self> {
         let (calls, mut events) = Scheduler::connect(cluster.address(), framework).await?;
-        let (mut wanted, mut launched, mut running) = (count.unwrap_or(usize::MAX), 0, 0);
+        let mut wanted = count.unwrap_or(usize::MAX);
+        let mut launched = 0;
+        let mut running = 0;
         let mut accepted_at = Instant::now();
         let deadline = (accepted_at + TIMEOUT).into();
         while running < wanted {

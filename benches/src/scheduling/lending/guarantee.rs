@@ -8,7 +8,8 @@ use crate::launch::Sizes;
 use crate::result::{Goal, Measurement};
 
 pub async fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
-    let (mut tasks, mut times) = (Rounds::default(), Rounds::default());
+    let mut tasks = Rounds::default();
+    let mut times = Rounds::default();
     for _ in 0..sizes.batches {
         let (plain_tasks, plain_ms) = round(false).await?;
         let (lent_tasks, reclaim_ms) = round(true).await?;

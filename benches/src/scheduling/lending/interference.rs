@@ -36,8 +36,9 @@ impl Oversubscription {
     }
 
     pub async fn run(mut self, sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
-        let (mut latency, mut idle, mut busy) =
-            (Rounds::default(), Rounds::default(), Rounds::default());
+        let mut latency = Rounds::default();
+        let mut idle = Rounds::default();
+        let mut busy = Rounds::default();
         let cpu_loop = task(0.5, LOOP).cpu_limit(f64::INFINITY).revocable();
         for _ in 0..sizes.batches {
             let batch =
@@ -89,7 +90,8 @@ fn draw(file: &str, title: &str, unit: &str, rounds: &Rounds) -> Result<()> {
 /// CPU.
 pub async fn evictions(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let [first, second, ..] = usable_cpus()?[..] else { bail!("this benchmark needs two CPUs") };
-    let (mut samples, mut mistakes) = (Vec::new(), 0.0);
+    let mut samples = Vec::new();
+    let mut mistakes = 0.0;
     for _ in 0..sizes.batches {
         let clusters = [cluster_without_idle()?, cluster_without_idle()?];
         outrank_host(&clusters[0])?;
@@ -176,7 +178,8 @@ fn usable_cpus() -> Result<Vec<usize>> {
 
 /// Returns the idle and the total time of `cpus` since the boot.
 fn cpu_ticks(cpus: &[usize]) -> Result<(f64, f64)> {
-    let (mut idle, mut total) = (0.0, 0.0);
+    let mut idle = 0.0;
+    let mut total = 0.0;
     let stat = fs::read_to_string("/proc/stat")?;
     for (name, rest) in stat.lines().filter_map(|line| line.strip_prefix("cpu")?.split_once(' ')) {
         if name.parse::<usize>().is_ok_and(|cpu| cpus.contains(&cpu)) {

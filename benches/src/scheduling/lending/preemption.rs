@@ -16,7 +16,8 @@ const SLOTS: usize = 20;
 pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let agents = if sizes.quick { 100 } else { 1_000 };
     let runtime = tokio::runtime::Runtime::new()?;
-    let (mut pending, mut victims) = (Vec::new(), 0.0_f64);
+    let mut pending = Vec::new();
+    let mut victims = 0.0_f64;
     for _ in 0..sizes.batches {
         let master_flags = vec!["--preempt-after=100ms".to_owned()];
         let mut cluster = Cluster::prepare(Options { master_flags, ..Options::default() })?;
@@ -25,7 +26,8 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
             SimulatorOptions { agents, resources: "cpus:1;mem:64", ..SimulatorOptions::default() };
         let simulators = Simulators::start(cluster.address(), &options, cluster.directory())?;
         set_quota(&cluster, "batch", "--preemptible")?;
-        let (short, long) = (task(1.0, "sleep 10"), task(1.0, "sleep 1000"));
+        let short = task(1.0, "sleep 10");
+        let long = task(1.0, "sleep 1000");
         let batch = runtime.block_on(Client::launch(
             &cluster,
             framework("batch"),
@@ -33,7 +35,8 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
             Some(agents as usize),
         ))?;
 
-        let (begin, guarantee) = (Instant::now(), format!("--guarantee=cpus:{SLOTS}"));
+        let begin = Instant::now();
+        let guarantee = format!("--guarantee=cpus:{SLOTS}");
         set_quota(&cluster, "web", &guarantee)?;
         let demanding = framework("web").min_offer("web", long.demand());
         let web = runtime.block_on(Client::launch(&cluster, demanding, &long, Some(SLOTS)))?;

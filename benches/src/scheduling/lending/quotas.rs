@@ -37,7 +37,8 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
             "borrowing and preemption enabled but unused",
         ),
     ] {
-        let (mut measured, mut flat) = (fixture(setup, agents)?, fixture(Setup::Flat, agents)?);
+        let mut measured = fixture(setup, agents)?;
+        let mut flat = fixture(Setup::Flat, agents)?;
         let mut times = Rounds::default();
         for _ in 0..sizes.batches {
             times.add(cycle_ms(&mut measured)?, cycle_ms(&mut flat)?);
@@ -52,7 +53,9 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
 
 fn fixture(setup: Setup, agents: u32) -> Result<Fixture> {
     let mut fixture = Fixture::new(0, |_| String::new());
-    let (now, machine, is_enabled) = (fixture.now(), machine()?, setup != Setup::Flat);
+    let now = fixture.now();
+    let machine = machine()?;
+    let is_enabled = setup != Setup::Flat;
     let preempt_after = is_enabled.then_some(Duration::from_secs(30));
     fixture.allocator =
         HierarchicalAllocator::new(AllocatorConfig { preempt_after, ..AllocatorConfig::default() });

@@ -32,7 +32,8 @@ impl Service {
     pub(super) async fn start(cluster: &Cluster, cpus: &[usize]) -> Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let list = Vec::from_iter(cpus.iter().map(usize::to_string)).join(",");
-        let (program, address) = (std::env::current_exe()?, listener.local_addr()?);
+        let program = std::env::current_exe()?;
+        let address = listener.local_addr()?;
         let command = format!("exec taskset -c {list} '{}' {NAME} {address}", program.display());
         let client =
             Client::launch(cluster, framework("web"), &task(cpus.len() as f64, &command), Some(1))
@@ -68,7 +69,8 @@ pub fn serve(address: &str) -> Result<()> {
 /// Requests arrive on schedule even if the thread is late, so a delay counts for every request that
 /// it affects.
 fn mean_latency_ms(duration: Duration) -> f64 {
-    let (begin, requests) = (Instant::now(), duration.div_duration_f64(PERIOD) as u32);
+    let begin = Instant::now();
+    let requests = duration.div_duration_f64(PERIOD) as u32;
     let latencies = (1..=requests).map(|number| {
         let arrival = begin + PERIOD * number;
         std::thread::sleep(arrival.saturating_duration_since(Instant::now()));

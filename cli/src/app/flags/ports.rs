@@ -52,7 +52,8 @@ fn mappings(ports: &[Port]) -> Vec<Value> {
 }
 
 fn mapping(port: &Port, protocol: &str) -> Value {
-    let (number, host_port) = (port.container_port(), port.host_port().unwrap_or(0));
+    let number = port.container_port();
+    let host_port = port.host_port().unwrap_or(0);
     let mut mapping =
         json!({ "containerPort": number, "hostPort": host_port, "protocol": protocol });
     if let Some(address) = port.host_ip() {

@@ -52,9 +52,10 @@ impl RouteFlags {
     }
 
     fn apply(&self, stored: Vec<Route>) -> Vec<Route> {
-        let mut routes = match self.route.is_empty() {
-            true => stored,
-            false => self.route.iter().map(|route| with_settings_of(&stored, route)).collect(),
+        let mut routes = if self.route.is_empty() {
+            stored
+        } else {
+            self.route.iter().map(|route| with_settings_of(&stored, route)).collect()
         };
         if self.certificate.is_some() || self.no_certificate {
             for route in fitting(&mut routes, RouteProtocol::uses_tls) {

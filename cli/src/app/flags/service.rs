@@ -147,9 +147,10 @@ impl ServiceFlags {
         }
         let is_listening = !first_port(draft).is_null() && first_port(draft)["protocol"] != "udp";
         let needs_check = is_listening && !had_port && draft.get("healthChecks").is_null();
-        match self.no_health_check {
-            true => *draft.field("healthChecks") = Value::Null,
-            false => draft.set("healthChecks", health_check(&self.health, needs_check).as_slice()),
+        if self.no_health_check {
+            *draft.field("healthChecks") = Value::Null;
+        } else {
+            draft.set("healthChecks", health_check(&self.health, needs_check).as_slice());
         }
         self.updates.write(draft);
     }

@@ -36,11 +36,10 @@ struct Stored {
 impl fmt::Display for Stored {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Stored { role, name, version, changed } = self;
-        match changed {
-            true => write!(formatter, "stored {name}@{version} for the role {role}"),
-            false => {
-                write!(formatter, "{name}@{version} of the role {role} already has this value")
-            }
+        if *changed {
+            write!(formatter, "stored {name}@{version} for the role {role}")
+        } else {
+            write!(formatter, "{name}@{version} of the role {role} already has this value")
         }
     }
 }

@@ -180,8 +180,8 @@ mod tests {
     #[test]
     fn accepts_earlier_runs_and_longer_words_of_the_same_role() {
         let wanted = running("box", "box", "f2", "shop");
-        let (earlier, longer) =
-            (ended(running("box", "box", "f1", "shop")), running("boxed", "boxed", "f3", "shop"));
+        let earlier = ended(running("box", "box", "f1", "shop"));
+        let longer = running("boxed", "boxed", "f3", "shop");
         assert_eq!(find::task(&list(&[&earlier, &wanted, &longer]), "box", None).unwrap(), &wanted);
     }
 }

@@ -235,11 +235,9 @@ impl Row for StatusRow {
     const HEADINGS: &'static [&'static str] = &["MACHINE", "MODE", "ACCEPTED", "DECLINED"];
 
     fn cells(&self) -> Vec<String> {
-        let list = |ids: &[String]| match ids.is_empty() {
-            true => "-".to_owned(),
-            false => ids.join(","),
-        };
-        let (accepted, declined) = (list(&self.accepted), list(&self.declined));
+        let list = |ids: &[String]| if ids.is_empty() { "-".to_owned() } else { ids.join(",") };
+        let accepted = list(&self.accepted);
+        let declined = list(&self.declined);
         vec![self.machine.clone(), self.mode.to_owned(), accepted, declined]
     }
 }

@@ -53,7 +53,8 @@ pub(crate) async fn quota(global: &Global, command: QuotaCommand) -> Result<(), 
     let (config, force) = match command {
         QuotaCommand::List => return list(global).await,
         QuotaCommand::Set(SetArguments { role, guarantee, limit, preemptible, force }) => {
-            let (guarantees, limits) = (guarantee.scalars(), limit.scalars());
+            let guarantees = guarantee.scalars();
+            let limits = limit.scalars();
             (
                 QuotaConfig { role, guarantees, limits, preemptible: preemptible.then_some(true) },
                 force,
@@ -96,9 +97,12 @@ impl Row for QuotaRow {
     const OPTIONAL_HEADINGS: &'static [&'static str] = &["PREEMPTIBLE"];
 
     fn cells(&self) -> Vec<String> {
-        let text = |amounts: &BTreeMap<String, f64>| match amounts.is_empty() {
-            true => "-".to_owned(),
-            false => amounts.iter().map(|(n, a)| format!("{n}:{a}")).collect::<Vec<_>>().join(";"),
+        let text = |amounts: &BTreeMap<String, f64>| {
+            if amounts.is_empty() {
+                "-".to_owned()
+            } else {
+                amounts.iter().map(|(n, a)| format!("{n}:{a}")).collect::<Vec<_>>().join(";")
+            }
         };
         let preemptible = if self.preemptible { "yes" } else { "" };
         vec![self.role.clone(), text(&self.guarantees), text(&self.limits), preemptible.to_owned()]

@@ -72,9 +72,10 @@ fn parse_environment_file(text: &str) -> BTreeMap<String, String> {
         let (name, value) =
             rest.lines().next()?.split_once('=').filter(|(name, _)| name.starts_with("MEZZO_"))?;
         // A quoted value may span lines.
-        let value = match value.trim().starts_with(['"', '\'']) {
-            true => Shlex::new(rest.split_once('=')?.1).next()?,
-            false => value.trim().to_owned(),
+        let value = if value.trim().starts_with(['"', '\'']) {
+            Shlex::new(rest.split_once('=')?.1).next()?
+        } else {
+            value.trim().to_owned()
         };
         Some((name.trim().to_owned(), value))
     });

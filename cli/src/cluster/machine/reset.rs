@@ -88,7 +88,8 @@ struct Reset {
 
 impl Reset {
     async fn describe(&self) -> Result<(), Failure> {
-        let (node, path) = (&self.record.node, self.arguments.config_dir.display());
+        let node = &self.record.node;
+        let path = self.arguments.config_dir.display();
         print_text(&format!("This machine is {node}. A reset:\n"))?;
         print_text(match self.is_last_master() {
             true => {
@@ -217,7 +218,8 @@ impl Reset {
         for name in environment::own_variables().keys() {
             command.env_remove(name);
         }
-        let (generated, inherited) = (self.config.settings(daemon)?, self.config.inherited()?);
+        let generated = self.config.settings(daemon)?;
+        let inherited = self.config.inherited()?;
         if inherited.is_none() && self.has_units {
             let overrides = systemd::overrides(daemon)?;
             command.args(environment::options(daemon, &overrides));

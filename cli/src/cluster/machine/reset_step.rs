@@ -118,9 +118,12 @@ async fn reset_agent(
             init_logging(Some("error,mezzo_agent::offline=warn"))
                 .map_err(|error| Failure::of(&error))?;
             let ended = reset.end_tasks(flags.max_grace, flags.force).await;
-            ended.map_err(|error| match flags.force {
-                true => Failure::of(&error),
-                false => Failure::of(&error).hint("--force kills the tasks without a grace period"),
+            ended.map_err(|error| {
+                if flags.force {
+                    Failure::of(&error)
+                } else {
+                    Failure::of(&error).hint("--force kills the tasks without a grace period")
+                }
             })
         }
         Step::Erase => {
@@ -143,9 +146,10 @@ fn describe_agent(work_dir: &Path, reset: &Reset, flags: &ResetFlags) -> Result<
     );
     let volumes = reset.volumes();
     if !volumes.is_empty() {
-        text += match flags.delete_volumes {
-            true => "  - DELETES these volumes:\n",
-            false => "  - keeps the files of these volumes:\n",
+        text += if flags.delete_volumes {
+            "  - DELETES these volumes:\n"
+        } else {
+            "  - keeps the files of these volumes:\n"
         };
         text.extend(volumes.iter().map(|path| format!("      {}\n", path.display())));
     }

@@ -61,7 +61,8 @@ pub(super) fn check_stopped() -> Result<(), Failure> {
 
 /// Enables and restarts a daemon, and waits until it is ready.
 pub(super) fn start(config: &ConfigDir, daemon: Daemon) -> Result<(), Failure> {
-    let (user, identity) = (property(daemon, "User")?, config.identity(daemon.holder()));
+    let user = property(daemon, "User")?;
+    let identity = config.identity(daemon.holder());
     if !user.is_empty() {
         change_owner(identity.path(), &user)
             .map_err(|error| file_failure("change the owner of", identity.path(), &error))?;

@@ -73,7 +73,8 @@ impl Row for CheckRow {
     const HEADINGS: &'static [&'static str] = &["CALL", "RESULT", "TIME", "REASON"];
 
     fn cells(&self) -> Vec<String> {
-        let (time, reason) = (milliseconds(self.duration_seconds), self.reason.clone());
+        let time = milliseconds(self.duration_seconds);
+        let reason = self.reason.clone();
         vec![self.call.to_owned(), self.result.to_owned(), time, reason.unwrap_or_default()]
     }
 }

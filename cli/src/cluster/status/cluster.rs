@@ -19,9 +19,10 @@ const EXPIRY_WARNING_S: f64 = 7.0 * 86_400.0;
 pub(super) fn masters(list: &ListMastersResponse) -> Finding {
     let mut tally = Tally::new(&["silent"]);
     for master in &list.masters {
-        match master.leads {
-            true => tally.add(&format!("leading ({})", master.address), ""),
-            false => tally.add(master_state(master), &master.address),
+        if master.leads {
+            tally.add(&format!("leading ({})", master.address), "")
+        } else {
+            tally.add(master_state(master), &master.address)
         }
     }
     let check = Check("masters");
@@ -64,9 +65,10 @@ pub(super) fn certificate(metrics: &[Metric]) -> Option<Finding> {
         metrics.iter().find(|metric| metric.name == "tls/certificate_expiry_timestamp_seconds")?;
     let remaining_s = expiry.value() - now_seconds();
     let message = format!("the leader's certificate expires in {}", quantity::age(remaining_s));
-    Some(match remaining_s < EXPIRY_WARNING_S {
-        true => Check("certificate").warning(message, "run `mezzo doctor` on the masters"),
-        false => Check("certificate").ok(message),
+    Some(if remaining_s < EXPIRY_WARNING_S {
+        Check("certificate").warning(message, "run `mezzo doctor` on the masters")
+    } else {
+        Check("certificate").ok(message)
     })
 }
 

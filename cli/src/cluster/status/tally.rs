@@ -49,9 +49,10 @@ impl Tally {
 
     /// Returns the counts, as a warning if an item needs attention.
     pub(super) fn finding(&self, check: Check, remedy: &str) -> Finding {
-        match self.faults.iter().any(|state| self.has(state)) {
-            true => check.warning(self.to_string(), remedy),
-            false => check.ok(self.to_string()),
+        if self.faults.iter().any(|state| self.has(state)) {
+            check.warning(self.to_string(), remedy)
+        } else {
+            check.ok(self.to_string())
         }
     }
 }

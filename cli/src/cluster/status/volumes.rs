@@ -177,7 +177,8 @@ mod tests {
 
     /// Returns a volume of 100 MiB.
     fn volume(id: &str, used_mb: u64) -> Volume {
-        let (id, host) = (id.to_owned(), "a1".to_owned());
+        let id = id.to_owned();
+        let host = "a1".to_owned();
         Volume { id, host, size_mb: 100, used_bytes: used_mb << 20, ..Volume::default() }
     }
 

@@ -54,7 +54,8 @@ pub(super) struct Login {
 
 impl Login {
     pub(super) fn new(session: Session) -> Self {
-        let (key, cookie) = (Secret::generate(), Secret::generate());
+        let key = Secret::generate();
+        let cookie = Secret::generate();
         Self { key, cookie, session, ended: CancellationToken::new() }
     }
 
@@ -131,7 +132,8 @@ mod tests {
 
     #[test]
     fn request_needs_cookie_and_key() {
-        let (key, cookie) = (Secret("k".to_owned()), Secret("c".to_owned()));
+        let key = Secret("k".to_owned());
+        let cookie = Secret("c".to_owned());
         let login = Login { key, cookie, ..Login::new(Session::default()) };
         let admitted = Admission::Admitted(Arc::new(login));
         for (query, cookies, is_admitted) in [

@@ -111,7 +111,8 @@ async fn serve(proxy: Arc<Proxy>, stream: TcpStream, slot: Slot) {
     // The option only lowers the latency.
     let _ = stream.set_nodelay(true);
     let service = service_fn(move |request: Request<Incoming>| {
-        let (proxy, slot) = (Arc::clone(&proxy), Arc::clone(&slot));
+        let proxy = Arc::clone(&proxy);
+        let slot = Arc::clone(&slot);
         // No request of the page has a body.
         async move { Ok::<_, Infallible>(proxy.respond(request.map(drop), slot).await) }
     });
@@ -156,13 +157,15 @@ impl Proxy {
             return Ok(reply.body(Either::Right(String::new()))?);
         }
 
-        let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
+        let path = request.uri().path();
+        let query = request.uri().query().unwrap_or_default();
         let mut reply = self.forward(route, &request, login.session.request(path, query)).await?;
         if reply.status() == StatusCode::UNAUTHORIZED {
             self.end(&login).await;
         }
         if reply.status() == StatusCode::SWITCHING_PROTOCOLS {
-            let (browser, master) = (upgrade::on(&mut request), upgrade::on(&mut reply));
+            let browser = upgrade::on(&mut request);
+            let master = upgrade::on(&mut reply);
             tokio::spawn(async move {
                 let _slot = slot;
                 // Both ends learn of an error when their connections close.
@@ -218,7 +221,8 @@ impl Proxy {
             "expires": login.session.expires,
             "key": login.key.as_str(),
         });
-        let (name, value) = (&self.cookie_name, login.cookie.as_str());
+        let name = &self.cookie_name;
+        let value = login.cookie.as_str();
         let cookie = format!("{name}={value}; Path=/ui/api; HttpOnly; SameSite=Strict");
         let cookie = HeaderValue::try_from(cookie).map_err(hyper::http::Error::from)?;
         let mut reply = json_reply(StatusCode::OK, &body);
@@ -238,7 +242,8 @@ impl Proxy {
 
     fn issue_link(&self, reason: &str) -> Admission {
         note(&format!("{reason}; this new link works once, within five minutes:"));
-        let (origin, ticket) = (format!("http://{}", self.host), Secret::generate());
+        let origin = format!("http://{}", self.host);
+        let ticket = Secret::generate();
         // A script may have closed the output after the first link.
         let _ = print_link(self.global.output, &origin, Some(ticket.as_str()));
         Admission::Waiting { ticket, issued: Instant::now() }

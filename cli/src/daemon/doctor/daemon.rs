@@ -95,12 +95,13 @@ pub(super) async fn router(global: &Global, flags: &mezzo_router_daemon::Flags) 
         findings.extend(masters::check(&global.master, &identity).await);
     }
     let admin = SocketAddr::new(local_ip(flags.admin_ip), flags.admin_port);
-    findings.push(match becomes_current(admin, ROUTES_PATIENCE).await {
-        true => ROUTES.ok("the app scheduler confirms the routes"),
-        false => ROUTES.error(
+    findings.push(if becomes_current(admin, ROUTES_PATIENCE).await {
+        ROUTES.ok("the app scheduler confirms the routes")
+    } else {
+        ROUTES.error(
             "the router gets no updates from the app scheduler",
             "read the router's log, and check the scheduler with `mezzo status`",
-        ),
+        )
     });
     findings
 }

@@ -40,7 +40,8 @@ pub(super) async fn check(masters: &str, identity: &Identity) -> Vec<Finding> {
         Ok(addresses) => addresses,
         Err(failure) => return vec![MASTERS.failed(Level::Error, &failure, "correct --master")],
     };
-    let (mut findings, mut skews) = (Vec::new(), Vec::new());
+    let mut findings = Vec::new();
+    let mut skews = Vec::new();
     for result in join_all(addresses.iter().map(|address| probe(address.as_str(), identity))).await
     {
         match result {
@@ -69,11 +70,10 @@ async fn probe(address: &str, identity: &Identity) -> Result<Skew, Finding> {
     })?;
     let request =
         async { measure_skew(address, identity, stream).await.map_err(|error| failure(&*error)) };
-    let remedy = match identity.is_encrypted() {
-        true => {
-            "check that both machines use TLS with the same --tls-ca, and that their clocks agree"
-        }
-        false => "if the master uses TLS, set --tls-ca, --tls-cert and --tls-key",
+    let remedy = if identity.is_encrypted() {
+        "check that both machines use TLS with the same --tls-ca, and that their clocks agree"
+    } else {
+        "if the master uses TLS, set --tls-ca, --tls-cert and --tls-key"
     };
     in_time(address, request)
         .await

@@ -15,7 +15,8 @@ pub(super) struct PolicyFields {
 
 impl PolicyFields {
     pub(super) fn new(explanation: &ExplainResponse, claim: &Claim) -> Self {
-        let (age, values) = (explanation.policy, claim.policy.unwrap_or_default());
+        let age = explanation.policy;
+        let values = claim.policy.unwrap_or_default();
         PolicyFields {
             policy_role_weight: values.role_weight,
             policy_framework_weight: values.framework_weight,

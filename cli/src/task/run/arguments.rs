@@ -268,7 +268,8 @@ impl RunArguments {
             task = task.uri(uri);
         }
         for uri in &self.uri_executable {
-            let (value, executable) = (uri.clone(), Some(true));
+            let value = uri.clone();
+            let executable = Some(true);
             task = task.fetch(Uri { value, executable, ..Uri::default() });
         }
         task

@@ -57,7 +57,8 @@ impl Batch {
                 last_status: None,
             })
             .collect();
-        let (placement, rejections) = (Placement::new(constraints), Rejections::default());
+        let placement = Placement::new(constraints);
+        let rejections = Rejections::default();
         Batch { entries, by_id, waiting, unfinished, demand, placement, problems, rejections }
     }
 
@@ -149,7 +150,8 @@ impl Batch {
         );
         let mut launched = vec![Vec::new(); pools.len()];
         for (index, (position, allocation)) in self.waiting.drain(..placed.len()).zip(placed) {
-            let (entry, pool) = (&mut self.entries[index], &mut pools[position]);
+            let entry = &mut self.entries[index];
+            let pool = &mut pools[position];
             entry.phase = Phase::Launched { answered: true };
             entry.agent = Some(Arc::clone(pool.agent()));
             pool.launch(entry.task.on(pool.agent().id.to_proto(), allocation.resources.to_proto()));

@@ -123,7 +123,8 @@ impl NetworkArguments {
         let missing =
             wanted.into_iter().find(|&port| !agents.iter().any(|agent| has_port(agent, port)));
         let Some((port, example)) = missing.zip(agents.first()) else { return Ok(()) };
-        let (hostname, ports) = (&example.hostname, quantity::ports(&example.resources));
+        let hostname = &example.hostname;
+        let ports = quantity::ports(&example.resources);
         let message =
             format!("no agent offers host port {port}; {hostname} offers the ports [{ports}]");
         Err(Failure::new(message).hint(format!(

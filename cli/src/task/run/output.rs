@@ -48,7 +48,8 @@ impl Output {
                 follow: true,
                 with_rotated: true,
             };
-            let (global, agent_id) = (global.clone(), agent_id.clone());
+            let global = global.clone();
+            let agent_id = agent_id.clone();
             let end = TaskEnd { has_ended: ended.clone(), answer_timeout: DRAIN_TIMEOUT };
             let gone_sender = gone_sender.clone();
             copies.spawn(async move {

@@ -200,7 +200,8 @@ impl<'r> Runner<'r> {
     /// Prints why tasks are still waiting for an offer. Publishes their number and resources in the
     /// framework's labels, so that `mezzo ps` can show them.
     async fn warn_about_waiting_tasks(&mut self) {
-        let (count, demand) = (self.batch.waiting_count(), self.demand());
+        let count = self.batch.waiting_count();
+        let demand = self.demand();
         let problem = self.batch.problems().example();
         let waiting = WaitingTasks {
             count,

@@ -28,7 +28,10 @@ impl Summary {
         statuses: impl Iterator<Item = &'s TaskStatus>,
         elapsed: Duration,
     ) -> Self {
-        let (mut finished, mut failed, mut killed, mut ended) = (0, 0, 0, 0);
+        let mut finished = 0;
+        let mut failed = 0;
+        let mut killed = 0;
+        let mut ended = 0;
         for status in statuses {
             ended += 1;
             match status.state() {

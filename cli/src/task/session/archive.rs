@@ -40,7 +40,8 @@ pub(crate) async fn upload(
     path: &str,
 ) -> Result<(), Failure> {
     let name = PathBuf::from(name_of_copy(from).unwrap_or(OsStr::new(".")));
-    let (from, kind) = (from.to_owned(), Kind::Upload(Archive { path: path.to_owned() }));
+    let from = from.to_owned();
+    let kind = Kind::Upload(Archive { path: path.to_owned() });
     match exchange(agent, task, kind, move |pipe| pack(&from, &name, pipe)).await? {
         (_, Err(error)) if error.source.kind() != io::ErrorKind::BrokenPipe => {
             Err(Failure::of(&error))
@@ -61,8 +62,8 @@ pub(crate) async fn download(
     let mut interrupts = Interrupts::listen()?;
     let parent = if to.is_dir() { to } else { to.parent().unwrap_or(to) };
     let staging = TempDir::with_prefix_in(".mezzo-cp-", parent).map_err(unwritable)?;
-    let (kind, directory) =
-        (Kind::Download(Archive { path: path.to_owned() }), staging.path().to_owned());
+    let kind = Kind::Download(Archive { path: path.to_owned() });
+    let directory = staging.path().to_owned();
     // Returning removes the partial download, which the default action of a signal would not do.
     let (remote, local) = tokio::select! {
         results = exchange(agent, task, kind, move |pipe| unpack(pipe, &directory)) => results?,
@@ -134,8 +135,8 @@ fn unpack_for_windows(mut archive: tar::Archive<impl Read>, directory: &Path) ->
     for entry in archive.entries()? {
         let mut entry = entry?;
         let path = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
-        let (kind, shown) =
-            (entry.header().entry_type(), path.split_once('/').unwrap_or_default().1);
+        let kind = entry.header().entry_type();
+        let shown = path.split_once('/').unwrap_or_default().1;
         if !kind.is_file() && !kind.is_dir() {
             warn(&format!("skipped {shown:?}: only files and directories are copied to Windows"));
         } else if !path.split('/').all(is_windows_name) {
@@ -204,9 +205,11 @@ mod tests {
 
     #[test]
     fn hostile_archives_cannot_write_through_links() {
-        let (outside, home) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+        let outside = TempDir::new().unwrap();
+        let home = TempDir::new().unwrap();
         let download = |link: Option<&str>, file: Option<&str>| {
-            let (mut archive, mut header) = (tar::Builder::new(Vec::new()), tar::Header::new_gnu());
+            let mut archive = tar::Builder::new(Vec::new());
+            let mut header = tar::Header::new_gnu();
             header.set_size(0);
             if let Some(link) = link {
                 header.set_entry_type(tar::EntryType::Symlink);

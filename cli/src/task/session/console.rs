@@ -87,7 +87,8 @@ async fn print(
 }
 
 async fn send_until_detached(input: &SessionInput) -> io::Result<()> {
-    let (mut stdin, mut keys) = (platform::stdin()?, Vec::with_capacity(CHUNK_BYTES));
+    let mut stdin = platform::stdin()?;
+    let mut keys = Vec::with_capacity(CHUNK_BYTES);
     while stdin.read_buf(&mut keys).await? > 0 {
         if let Some(end) = keys.windows(DETACH_KEYS.len()).position(|pair| pair == DETACH_KEYS) {
             input.write(&keys[..end]).await;

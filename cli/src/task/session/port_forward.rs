@@ -47,7 +47,8 @@ pub(crate) async fn port_forward(
             Failure::from_error(format!("could not listen on {address}"), &error)
         };
         let listener = TcpListener::bind(address).await.map_err(failure)?;
-        let (bound, task) = (listener.local_addr().map_err(failure)?, &target.task_id.value);
+        let bound = listener.local_addr().map_err(failure)?;
+        let task = &target.task_id.value;
         print_text(&format!("forwarding {bound} to port {remote} of {task}\n"))?;
         let clients = stream::poll_fn(move |context| listener.poll_accept(context).map(Some));
         listeners.push(clients.map_ok(move |(client, _)| (client, remote)).map_err(failure));

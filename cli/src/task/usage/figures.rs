@@ -238,7 +238,8 @@ fn shortened(id: &str) -> String {
         return id.to_owned();
     }
     let kept = ID_WIDTH - 1;
-    let (head_end, tail_start) = (kept / 2, characters.len() - (kept - kept / 2));
+    let head_end = kept / 2;
+    let tail_start = characters.len() - (kept - kept / 2);
     let text = |part: &[char]| String::from_iter(part);
     format!("{}…{}", text(&characters[..head_end]), text(&characters[tail_start..]))
 }

@@ -67,8 +67,9 @@ impl Kernel {
         };
         let network = current.network.as_ref();
         let scheduler = current.scheduler.as_ref();
-        let (block, processes, ports) =
-            (current.block.as_ref(), current.processes.as_ref(), current.ports.as_ref());
+        let block = current.block.as_ref();
+        let processes = current.processes.as_ref();
+        let ports = current.ports.as_ref();
         let delays = scheduler.map_or_else(Vec::new, |scheduler| scheduler.run_delays.clone());
         let latest_p99_ns = before
             .and_then(|(before, _)| before.scheduler.as_ref())
@@ -153,7 +154,8 @@ impl Kernel {
             rate.map_or_else(String::new, |rate| format!(", {}/s", bytes(rate as u64)))
         };
         let amount = |amount: Option<u64>, count: Option<u64>, unit: &str, per_second| {
-            let (amount, count) = (amount?, count?);
+            let amount = amount?;
+            let count = count?;
             Some(format!("{} in {count} {unit}{}", bytes(amount), rate(per_second)))
         };
         let mut add = |name: &str, value: Option<String>| {
@@ -213,7 +215,8 @@ impl Kernel {
                 let bound = |name: &str, ns: Option<u64>| {
                     ns.map_or_else(String::new, |ns| format!(", {name} {}", short_duration(ns)))
                 };
-                let (p50, p99) = (self.run_queue_delay_p50_ns, self.run_queue_delay_p99_ns);
+                let p50 = self.run_queue_delay_p50_ns;
+                let p99 = self.run_queue_delay_p99_ns;
                 let latest = bound("latest p99", self.latest_run_queue_delay_p99_ns);
                 format!("{seconds:.3} s in total{}{}{latest}", bound("p50", p50), bound("p99", p99))
             }),
@@ -318,7 +321,8 @@ fn quantile_ns(buckets: &[DelayBucket], quantile: f64) -> Option<u64> {
         return None;
     }
     let rank = (total as f64 * quantile).ceil().max(1.0) as u64;
-    let (mut cumulative, mut bound) = (0, 0);
+    let mut cumulative = 0;
+    let mut bound = 0;
     for bucket in buckets {
         // The last bucket has no upper bound, so use twice the previous bucket's bound.
         bound = bucket.below_ns.unwrap_or(bound * 2);

@@ -148,10 +148,8 @@ async fn fetch_statistics(
     {
         return Ok((agent, response));
     }
-    let agent = match is_relayed {
-        true => master.agent(agent).await?,
-        false => master.agent_directly(agent).await?,
-    };
+    let agent =
+        if is_relayed { master.agent(agent).await? } else { master.agent_directly(agent).await? };
     let response = agent.statistics(None).await?;
     Ok((agent, response))
 }

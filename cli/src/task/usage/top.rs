@@ -96,7 +96,8 @@ fn sort_descending(tasks: &mut [Figures], amount: impl Fn(&Figures) -> f64) {
 
 fn heading(sample: &Sample) -> String {
     let cpus: f64 = sample.tasks.iter().map(Figures::cpus).sum();
-    let (tasks, agents) = (sample.tasks.len(), sample.agents);
+    let tasks = sample.tasks.len();
+    let agents = sample.agents;
     let plural = |count: usize| if count == 1 { "" } else { "s" };
     let mut text = format!(
         "{tasks} task{} on {agents} agent{}, {cpus:.2} cpus used",

@@ -71,7 +71,8 @@ async fn check_server(stream: &TcpStream, policy: PlaintextPolicy) -> io::Result
     if policy == PlaintextPolicy::AnyServer {
         return Ok(());
     }
-    let (local, peer) = (stream.local_addr()?.ip(), stream.peer_addr()?.ip());
+    let local = stream.local_addr()?.ip();
+    let peer = stream.peer_addr()?.ip();
     if policy == PlaintextPolicy::TrustedLocalOnly && local != peer {
         return Err(io::Error::new(
             io::ErrorKind::PermissionDenied,

@@ -240,9 +240,10 @@ impl Identity {
         server: ServerKind,
         address: impl Display,
     ) -> Result<Endpoint, tonic::transport::Error> {
-        match self.allows_plaintext && attempt % 2 == 1 {
-            true => Endpoint::from_shared(format!("http://{address}")),
-            false => self.endpoint(server, address),
+        if self.allows_plaintext && attempt % 2 == 1 {
+            Endpoint::from_shared(format!("http://{address}"))
+        } else {
+            self.endpoint(server, address)
         }
     }
 

@@ -57,7 +57,9 @@ fn delivers_locally(route: &str, ip: Ipv6Addr) -> Option<bool> {
     // counters, flags.
     let mut columns =
         route.split_ascii_whitespace().map(|column| u128::from_str_radix(column, 16).ok());
-    let (prefix, length, flags) = (columns.next()??, columns.next()??, columns.nth(6)??);
+    let prefix = columns.next()??;
+    let length = columns.next()??;
+    let flags = columns.nth(6)??;
     let common_bits = u128::from((prefix ^ ip.to_bits()).leading_zeros());
     // Ignore a local default route. Transparent proxies use one, but only for marked packets.
     Some(flags & (RTF_LOCAL | RTF_ANYCAST) != 0 && (1..=common_bits).contains(&length))

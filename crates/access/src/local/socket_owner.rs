@@ -266,7 +266,8 @@ mod tests {
                 [("192.0.2.1:0", "192.0.2.2:0"), ("[2001:db8::1]:0", "[2001:db8::2]:0")]
             {
                 let listener = std::net::TcpListener::bind(local).unwrap();
-                let (local, peer) = (listener.local_addr().unwrap(), peer.parse().unwrap());
+                let local = listener.local_addr().unwrap();
+                let peer = peer.parse().unwrap();
                 let attacker =
                     socket2::Socket::new(Domain::for_address(peer), Type::STREAM, None).unwrap();
                 attacker.bind(&peer.into()).unwrap();

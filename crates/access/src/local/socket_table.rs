@@ -56,10 +56,11 @@ fn find_in(path: &str, local: SocketAddr, remote: SocketAddr) -> io::Result<Opti
             format_address(SocketAddr::new(unspecified_ip, 0))
         )
     };
-    let (exact, wildcard) =
-        (listener_pattern(local), listener_pattern(SocketAddr::new(unspecified_ip, local.port())));
+    let exact = listener_pattern(local);
+    let wildcard = listener_pattern(SocketAddr::new(unspecified_ip, local.port()));
     let connection_pattern = format!(" {} {} ", format_address(local), format_address(remote));
-    let (mut exact_listener, mut wildcard_listener) = (None, None);
+    let mut exact_listener = None;
+    let mut wildcard_listener = None;
     // The table lists the listening sockets first.
     for line in table.lines() {
         let line = line?;

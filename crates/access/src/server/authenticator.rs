@@ -226,7 +226,8 @@ async fn verify_basic_auth(
     if result == Err(AuthFailure::Wrong) {
         // Truncate both values: unauthenticated callers choose them, and must not be able to fill
         // the disk with logs.
-        let (principal, path) = (truncated(&credential.principal), truncated(path));
+        let principal = truncated(&credential.principal);
+        let path = truncated(path);
         if crate::may_log_refusal(None, principal.len() + path.len()) {
             tracing::warn!(principal, path, "authentication of a request failed");
         }
@@ -408,10 +409,8 @@ mod tests {
     #[tokio::test]
     async fn agent_with_credentials_accepts_only_listed_principals() {
         let key = AgentKey::new("S0", &[1; 32]).expect("a key");
-        let (open, listed) = (
-            Verifiers::default(),
-            Verifiers { credentials: Some(credentials()), ..Verifiers::default() },
-        );
+        let open = Verifiers::default();
+        let listed = Verifiers { credentials: Some(credentials()), ..Verifiers::default() };
         for (verifiers, principal, is_accepted) in
             [(&open, "a", true), (&open, "b", true), (&listed, "a", true), (&listed, "b", false)]
         {

@@ -64,9 +64,10 @@ impl Caller {
                 None => Caller::with_current(principal, current_acls.clone()),
             };
             let path = endpoint(request.uri().path().trim_end_matches('/'));
-            let checked = match guarded.contains(&path) {
-                true => caller.check(Action::GetEndpoints, Some(path)),
-                false => Ok(()),
+            let checked = if guarded.contains(&path) {
+                caller.check(Action::GetEndpoints, Some(path))
+            } else {
+                Ok(())
             };
             request.extensions_mut().insert(caller);
             std::future::ready(checked.map(|()| request).map_err(forbidden))

@@ -318,7 +318,8 @@ mod tests {
         let [started, checked] = [(); 2].map(|()| Arc::new(AtomicUsize::new(0)));
         let mut guesses = tokio::task::JoinSet::new();
         for number in 0..300 {
-            let (started, checked) = (Arc::clone(&started), Arc::clone(&checked));
+            let started = Arc::clone(&started);
+            let checked = Arc::clone(&checked);
             let credentials = credentials.clone();
             guesses.spawn(async move {
                 started.fetch_add(1, Ordering::Relaxed);

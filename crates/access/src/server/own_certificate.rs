@@ -89,7 +89,8 @@ fn matching_name<'a>(leaf: &CertificateDer<'_>, name: &'a str) -> Option<ServerN
 
 /// Fails outside of the validity period.
 fn describe(certificate: &X509Certificate<'_>) -> Result<ValidCertificate, CertificateFault> {
-    let (start, end) = (certificate.validity().not_before, certificate.validity().not_after);
+    let start = certificate.validity().not_before;
+    let end = certificate.validity().not_after;
     let now = ASN1Time::now();
     if now < start {
         return Err(CertificateFault::NotYetValid(start));

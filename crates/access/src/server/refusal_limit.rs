@@ -98,7 +98,8 @@ mod tests {
     /// each.
     #[test]
     fn limits_refusals_per_principal_and_window() {
-        let (mut limit, start) = (RefusalLimit::new(), Instant::now());
+        let mut limit = RefusalLimit::new();
+        let start = Instant::now();
         limit.advance(start);
         let logged = (0..10_000).filter(|_| limit.charge("greedy", 128) == 0).count();
         assert_eq!(logged, 1024);

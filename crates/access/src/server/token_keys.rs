@@ -84,7 +84,8 @@ impl TokenKeys {
 /// Returns whether the key's `use` and `key_ops`, which are both optional, allow it to verify
 /// signatures.
 fn may_verify(key: &Jwk) -> bool {
-    let (key_use, operations) = (&key.common.public_key_use, &key.common.key_operations);
+    let key_use = &key.common.public_key_use;
+    let operations = &key.common.key_operations;
     matches!(key_use, None | Some(PublicKeyUse::Signature))
         && operations.as_ref().is_none_or(|operations| operations.contains(&KeyOperations::Verify))
 }

@@ -63,7 +63,8 @@ impl<C> VerificationQueue<C> {
         address: Option<IpAddr>,
         caller: C,
     ) -> Option<UnverifiedSecret<C>> {
-        let (digest, network) = (digest(secret), address.map(network));
+        let digest = digest(secret);
+        let network = address.map(network);
         let mut guess = UnverifiedSecret {
             secret: secret.to_owned(),
             callers: vec![caller],

@@ -111,7 +111,8 @@ impl Tls {
         let Some(ca) = ca else {
             return if cert_and_key.is_none() { Ok(None) } else { Err(TlsError::Incomplete) };
         };
-        let (master_name, roster) = (master_name.to_owned(), CurrentRoster::default());
+        let master_name = master_name.to_owned();
+        let roster = CurrentRoster::default();
         let files = Files { ca: ca.to_owned(), master_name, cert_and_key, roster };
         Ok(Some(Self { watched: Watched::read(files)?, is_anonymous: false }))
     }
@@ -202,7 +203,8 @@ impl TlsFiles for Files {
             let unusable_error = |source| TlsError::Unusable { path: self.ca.clone(), source };
             authorities.add(authority).map_err(unusable_error)?;
         }
-        let (authorities, provider) = (Arc::new(authorities), Arc::new(ring::default_provider()));
+        let authorities = Arc::new(authorities);
+        let provider = Arc::new(ring::default_provider());
         let unusable_error = |source| TlsError::Unusable { path: self.ca.clone(), source };
         let server_verifier = BoundedServerVerifier::new(Arc::clone(&authorities), &provider);
         let server_verifier = Arc::new(server_verifier.with_revocations(self.roster.clone()));

@@ -45,7 +45,8 @@ impl Authority {
         params.distinguished_name.push(DnType::CommonName, principal);
         params.not_after = rcgen::date_time_ymd(expiry_year, 1, 1);
         let certificate = params.signed_by(&key, &self.issuer).expect("signs");
-        let (cert, key_path) = (self.path(principal), self.path(&format!("{principal}-key")));
+        let cert = self.path(principal);
+        let key_path = self.path(&format!("{principal}-key"));
         std::fs::write(&key_path, key.serialize_pem()).expect("written");
         std::fs::write(&cert, certificate.pem()).expect("written");
         IdentityFlags {
@@ -162,7 +163,8 @@ async fn server_recognizes_master_by_dns_name_only() {
 
 #[tokio::test]
 async fn mutual_authentication_succeeds_or_reports_reason() {
-    let (ca, other_ca) = (Authority::new("ours"), Authority::new("others"));
+    let ca = Authority::new("ours");
+    let other_ca = Authority::new("others");
     let server = identity(&ca.certify("master", "127.0.0.1", 4000));
     assert_eq!(server.principal(true), Some(Principal("master".into())));
     let server = Acceptor::new(&server).expect("the identity should have a certificate");
@@ -224,7 +226,8 @@ async fn clients_and_servers_reject_certificates_that_form_too_many_paths() {
 async fn reloads_valid_certificates_and_ignores_invalid_ones() {
     let authority = Authority::new("ours");
     let server = Acceptor::new(&identity(&authority.certify("master", "old.test", 4000)));
-    let (server, client) = (server.expect("a server"), identity(&authority.anonymous()));
+    let server = server.expect("a server");
+    let client = identity(&authority.anonymous());
     let expect_error = |result: Result<_, String>| result.expect_err("another name");
     assert!(expect_error(handshake(&server, &client).await).contains("old.test"));
     authority.certify("master", "127.0.0.1", 4000);

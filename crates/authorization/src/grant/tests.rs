@@ -32,7 +32,8 @@ fn developer_has_no_access_to_other_roles_even_in_permissive_acls() {
 
 #[test]
 fn developer_becomes_root_only_in_unprivileged_containers() {
-    let (acls, root) = (with_users(CLUSTER_ACLS), Object::new("root", "shop"));
+    let acls = with_users(CLUSTER_ACLS);
+    let root = Object::new("root", "shop");
     for action in [
         Action::RunTasks,
         Action::AttachContainersInput,
@@ -65,7 +66,8 @@ fn developer_sees_shared_schedulers_but_no_frameworks_of_other_roles() {
 
 #[test]
 fn other_sets_have_only_their_actions() {
-    let (acls, task) = (with_users(CLUSTER_ACLS), Object::new("nobody", "shop"));
+    let acls = with_users(CLUSTER_ACLS);
+    let task = Object::new("nobody", "shop");
     assert_eq!(allowed(&acls, "ops", task), Action::ALL);
     assert_eq!(allowed(&acls, "agent/a", task), [Action::RegisterAgents]);
     assert_eq!(allowed(&acls, "master", task), [Action::ManageMasters]);

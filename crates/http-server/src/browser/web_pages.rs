@@ -178,7 +178,8 @@ fn is_browser(headers: &HeaderMap) -> bool {
 /// Returns the `Host` header, unless it is missing or empty.
 fn host(headers: &HeaderMap) -> Result<Option<Authority>, PageError> {
     let mut values = headers.get_all(header::HOST).iter();
-    let (value, second) = (values.next(), values.next());
+    let value = values.next();
+    let second = values.next();
     if second.is_some() {
         return Err(PageError::SeveralHosts);
     }
@@ -210,9 +211,10 @@ impl PageError {
             PageError::SeveralHosts | PageError::MalformedHost => StatusCode::BAD_REQUEST,
             _ => StatusCode::FORBIDDEN,
         };
-        match is_grpc(headers) {
-            true => Status::permission_denied(self.to_string()).into_http(),
-            false => (code, format!("{self}\n")).into_response(),
+        if is_grpc(headers) {
+            Status::permission_denied(self.to_string()).into_http()
+        } else {
+            (code, format!("{self}\n")).into_response()
         }
     }
 }

@@ -92,7 +92,8 @@ pub(crate) async fn share_threads<F: Future + Unpin>(
     priority: Priority,
 ) -> F::Output {
     let mut permits = PollSemaphore::new(Arc::clone(&PERMITS));
-    let (mut needs_permit, mut held_permit) = (false, None);
+    let mut needs_permit = false;
+    let mut held_permit = None;
     let output = poll_fn(|context| {
         drop(held_permit.take());
         // Use `|=`, so that a connection that has queued for a permit keeps asking even after the

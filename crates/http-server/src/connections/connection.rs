@@ -200,9 +200,10 @@ impl AsyncRead for Connection {
         }
         ready!(this.permit.poll_may_read(context));
         let before = buffer.filled().len();
-        let result = match ready!(this.pacer.poll_held(context, buffer)) {
-            true => Poll::Ready(Ok(())),
-            false => Pin::new(&mut this.stream).poll_read(context, buffer),
+        let result = if ready!(this.pacer.poll_held(context, buffer)) {
+            Poll::Ready(Ok(()))
+        } else {
+            Pin::new(&mut this.stream).poll_read(context, buffer)
         };
         let received = buffer.filled().get(before..).unwrap_or_default();
         if received.is_empty() {
@@ -223,7 +224,8 @@ impl AsyncRead for Connection {
         if this.may_be_http2() {
             this.pacer.limit(buffer, before);
         }
-        let (received, read_state) = (&buffer.filled()[before..], &mut this.read_state);
+        let received = &buffer.filled()[before..];
+        let read_state = &mut this.read_state;
         let is_first_read = read_state.head_bytes == 0;
         read_state.head_bytes = read_state.head_bytes.saturating_add(received.len());
         if this.may_be_http2() && this.control_frames.received(Instant::now(), received) {
@@ -339,8 +341,8 @@ mod tests {
         let (stream, _) = listener.accept().await.unwrap();
         let limiter = ConnectionLimiter::new(8, false);
         let limits = Limits { peer: Duration::from_millis(100), ..Limits::new(8) };
-        let (memory, permit) =
-            (UnreadResponses::new(limits.unread).connection(), limiter.admit().unwrap());
+        let memory = UnreadResponses::new(limits.unread).connection();
+        let permit = limiter.admit().unwrap();
         let stream = MeteredSocket::new(stream, Arc::clone(&permit), Arc::clone(&memory));
         let unread_data = UnreadData::new(Arc::clone(&memory));
         let mut connection =

@@ -257,7 +257,8 @@ mod tests {
         let limiter = ConnectionLimiter::new(1, false);
         let permit = limiter.admit().expect("room");
         assert_eq!(permit.requests(), 0);
-        let (first, second) = (permit.begin_request(), permit.begin_request());
+        let first = permit.begin_request();
+        let second = permit.begin_request();
         drop(first);
         assert!(permit.is_busy());
         assert!(limiter.admit().is_none());

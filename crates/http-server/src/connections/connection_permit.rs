@@ -48,12 +48,15 @@ struct Activity {
 
 impl ConnectionPermit {
     pub(crate) fn new(limiter: ConnectionLimiter) -> Arc<ConnectionPermit> {
-        let (eviction, principal) = (Arc::new(Notify::new()), ConnectionPrincipal::default());
-        let eviction_key =
-            limiter.with_eviction_queue(|eviction_queue| match limiter.needs_authentication() {
-                true => eviction_queue.add_unauthenticated(&principal, &eviction),
-                false => eviction_queue.add_idle(&eviction),
-            });
+        let eviction = Arc::new(Notify::new());
+        let principal = ConnectionPrincipal::default();
+        let eviction_key = limiter.with_eviction_queue(|eviction_queue| {
+            if limiter.needs_authentication() {
+                eviction_queue.add_unauthenticated(&principal, &eviction)
+            } else {
+                eviction_queue.add_idle(&eviction)
+            }
+        });
         let activity = Mutex::new(Activity {
             open_requests: 0,
             eviction_key: Some(eviction_key),

@@ -92,7 +92,8 @@ impl<B> Frames<B> {
         small_message: Arc<MemoryGauge>,
     ) -> Frames<B> {
         let partial = Some(PartialBody::new(limits.body, budget.clone()));
-        let (progress, last_charge) = (Progress::default(), MessageCharge::default());
+        let progress = Progress::default();
+        let last_charge = MessageCharge::default();
         let is_single = takes_one_message(path);
         Frames {
             body,
@@ -261,10 +262,8 @@ mod tests {
         use futures::StreamExt;
         let parts = parts.into_iter().map(|part| Ok(Frame::data(Bytes::from(part))));
         let parts = futures::stream::iter(parts);
-        let stream = match then_wait {
-            true => parts.chain(futures::stream::pending()).boxed(),
-            false => parts.boxed(),
-        };
+        let stream =
+            if then_wait { parts.chain(futures::stream::pending()).boxed() } else { parts.boxed() };
         let limits = Limits { body: Duration::from_millis(30), ..Limits::new(8) };
         let gauge = Arc::new(MemoryGauge::new(UnreadResponses::new(limits.unread).connection(), 0));
         Frames::new(

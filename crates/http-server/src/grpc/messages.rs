@@ -124,7 +124,8 @@ impl Messages {
                 "compressed gRPC messages are not supported; turn compression off",
             ));
         }
-        let (length, limit) = (prefix.get_u32() as usize, self.limit_bytes);
+        let length = prefix.get_u32() as usize;
+        let limit = self.limit_bytes;
         if length > limit {
             return Err(Status::out_of_range(format!(
                 "the gRPC message is too large: it has {length} bytes, and the limit is {limit} bytes"

@@ -30,7 +30,8 @@ impl RequestFrames {
     /// # Errors
     /// The peer has sent trailers, so its connection must be closed.
     pub(crate) fn received(&mut self, bytes: &[u8]) -> io::Result<()> {
-        let (mut rest, mut has_trailers) = (bytes, false);
+        let mut rest = bytes;
+        let mut has_trailers = false;
         let frames = std::iter::from_fn(|| self.scanner.next(&mut rest)).inspect(|frame| {
             self.last_frame = Some(*frame);
             if frame.kind == HEADERS {

@@ -99,7 +99,8 @@ pub(crate) async fn with_requests<F: Future + Unpin>(
     is_unauthenticated: impl Fn() -> bool,
 ) -> F::Output {
     let mut requests = Requests { queue, running: FuturesUnordered::new(), is_unauthenticated };
-    let (mut serving, mut connection_output) = (Some(serving), None);
+    let mut serving = Some(serving);
+    let mut connection_output = None;
     let wakeups = Arc::new(Wakeups::default());
     let waker = Waker::from(Arc::clone(&wakeups));
     poll_fn(move |task| {
@@ -145,7 +146,9 @@ mod tests {
         started: &Arc<AtomicUsize>,
     ) -> (impl Future<Output = ()> + Unpin + use<>, RequestQueue) {
         let queue = RequestQueue::default();
-        let (executor, started, mut is_first) = (queue.clone(), Arc::clone(started), true);
+        let executor = queue.clone();
+        let started = Arc::clone(started);
+        let mut is_first = true;
         let serving = poll_fn(move |_| {
             if std::mem::take(&mut is_first) {
                 for _ in 0..count {
@@ -173,7 +176,8 @@ mod tests {
                 let (serving, queue) = connection(1000, &started);
                 tokio::spawn(with_requests(serving, queue, || false));
             }
-            let (mut max_started, mut before) = (0, 0);
+            let mut max_started = 0;
+            let mut before = 0;
             let other = tokio::spawn(poll_fn(move |context| {
                 let count = started.load(Ordering::Relaxed);
                 max_started = max_started.max(count - before);
@@ -243,7 +247,8 @@ mod tests {
     /// cluster.
     #[tokio::test]
     async fn processes_received_requests_after_disconnect() {
-        let (queue, processed) = (RequestQueue::default(), Arc::new(AtomicUsize::new(0)));
+        let queue = RequestQueue::default();
+        let processed = Arc::new(AtomicUsize::new(0));
         for _ in 0..3 * STARTS_PER_POLL {
             let processed = Arc::clone(&processed);
             queue.execute(async move {
@@ -273,7 +278,8 @@ mod tests {
 
     #[test]
     fn limits_concurrent_requests_until_authenticated() {
-        let (started, is_unauthenticated) = (Arc::new(AtomicUsize::new(0)), AtomicBool::new(true));
+        let started = Arc::new(AtomicUsize::new(0));
+        let is_unauthenticated = AtomicBool::new(true);
         let (serving, queue) = connection(100, &started);
         let mut serving = std::pin::pin!(
             with_requests(serving, queue, || is_unauthenticated.load(Ordering::Relaxed))

@@ -82,7 +82,9 @@ mod tests {
             Vec::from_iter(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".iter().copied().chain(frames));
         for size in [7, 100, sent.len()] {
             let mut pacer = StreamPacer { held: sent.clone(), ..StreamPacer::default() };
-            let (mut delivered, mut pauses, mut storage) = (Vec::new(), 0, vec![0; size]);
+            let mut delivered = Vec::new();
+            let mut pauses = 0;
+            let mut storage = vec![0; size];
             loop {
                 let mut buffer = ReadBuf::new(&mut storage);
                 match pacer.poll_held(&mut Context::from_waker(Waker::noop()), &mut buffer) {

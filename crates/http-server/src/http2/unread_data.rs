@@ -172,7 +172,8 @@ impl Reader {
 
     fn change_state(&self, next: impl FnOnce(ReaderState) -> ReaderState) {
         let is_lagging = |state| matches!(state, ReaderState::Lagging | ReaderState::Polling);
-        let (mut state, count) = (self.state.lock(), &self.connection.lagging_bodies);
+        let mut state = self.state.lock();
+        let count = &self.connection.lagging_bodies;
         let before = *state;
         if before != ReaderState::Dropped {
             *state = next(before);

@@ -151,7 +151,8 @@ mod tests {
 
     #[tokio::test]
     async fn sends_chunks_in_order_with_a_known_length() {
-        let (leases, extensions) = (Leases::new(0), Extensions::new());
+        let leases = Leases::new(0);
+        let extensions = Extensions::new();
         let body = leases.body(parts(5), &extensions);
         assert_eq!(HttpBody::size_hint(&body).exact(), Some(5000));
         assert_eq!(body.collect().await.unwrap().to_bytes(), parts(5).concat());
@@ -170,7 +171,8 @@ mod tests {
 
     #[tokio::test]
     async fn aborts_oldest_slow_response() {
-        let (leases, extensions) = (Leases::new(7000), Extensions::new());
+        let leases = Leases::new(7000);
+        let extensions = Extensions::new();
         let mut first = leases.body(parts(5), &extensions);
         first.frame().await.unwrap().unwrap();
         let second = leases.body(parts(4), &extensions);

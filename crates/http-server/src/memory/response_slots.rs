@@ -50,7 +50,8 @@ impl ResponseSlots {
             let _slot = self.0.acquire().await;
             return handler(request).await;
         }
-        let (slots, slot) = (PollSemaphore::new(self.0), Arc::new(Slot::new()));
+        let slots = PollSemaphore::new(self.0);
+        let slot = Arc::new(Slot::new());
         let weak_slot = Arc::downgrade(&slot);
         let is_single = takes_one_message(request.uri().path());
         let gate = |body| SlotGatedBody {

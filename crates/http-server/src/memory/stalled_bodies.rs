@@ -54,7 +54,8 @@ impl Loans {
         let mut table = self.table.lock();
         let stalled =
             table.charges.iter().take_while(|((since, _), _)| now - *since >= STALL_TIMEOUT);
-        let (mut freed_bytes, mut keys) = (0, Vec::new());
+        let mut freed_bytes = 0;
+        let mut keys = Vec::new();
         for (key, (charge, _)) in stalled {
             if freed_bytes >= bytes {
                 break;

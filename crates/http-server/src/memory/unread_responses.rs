@@ -127,7 +127,8 @@ impl Backlog {
 
 impl UnreadResponses {
     pub(crate) fn new(limit: usize) -> UnreadResponses {
-        let (total, next_scan_bytes) = (AtomicUsize::new(0), AtomicUsize::new(limit));
+        let total = AtomicUsize::new(0);
+        let next_scan_bytes = AtomicUsize::new(limit);
         UnreadResponses {
             shared: Arc::new(Shared {
                 limit,
@@ -400,7 +401,8 @@ mod tests {
     }
 
     fn connect(unread: &UnreadResponses, name: Option<&str>) -> Arc<ConnectionMemory> {
-        let (principal, mut extensions) = (ConnectionPrincipal::default(), Extensions::new());
+        let principal = ConnectionPrincipal::default();
+        let mut extensions = Extensions::new();
         extensions.insert(principal.clone());
         name.into_iter().for_each(|name| ConnectionPrincipal::record(&extensions, name));
         unread.connection_of(principal)

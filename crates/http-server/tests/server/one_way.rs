@@ -26,7 +26,8 @@ async fn start_server() -> (SocketAddr, mpsc::Receiver<KeepOpen>) {
     });
     let limits =
         Limits { is_one_way: |_, _| true, idle: Duration::from_millis(500), ..Limits::new(100) };
-    let (limiter, budget) = (ConnectionLimiter::new(100, false), Budget::new(0));
+    let limiter = ConnectionLimiter::new(100, false);
+    let budget = Budget::new(0);
     tokio::spawn(serve(listener, router, limits, limiter, budget, None, PageRules::default()));
     (address, handled)
 }

@@ -36,7 +36,8 @@ async fn stalled_handshake_times_out() {
     let router = Router::new().route("/", get(|| async { "here" }));
     let limiter = ConnectionLimiter::new(8, false);
     let limits = Limits { head: Duration::from_millis(50), ..Limits::new(8) };
-    let (budget, pages) = (Budget::new(1 << 20), PageRules::default());
+    let budget = Budget::new(1 << 20);
+    let pages = PageRules::default();
     tokio::spawn(serve(listener, router, limits, limiter.clone(), budget, acceptor, pages));
     for sent in [PARTIAL_HANDSHAKE, b""] {
         let mut stream = TcpStream::connect(address).await.unwrap();

@@ -62,7 +62,8 @@ impl Server {
             head: 10 * TEST_TIMEOUT,
             ..Limits::new(32)
         };
-        let (budget, pages) = (Budget::new(1 << 20), PageRules::new(["x".to_owned()], false));
+        let budget = Budget::new(1 << 20);
+        let pages = PageRules::new(["x".to_owned()], false);
         tokio::spawn(serve(listener, router, limits, limiter.clone(), budget, None, pages));
         Server { address, produced, limiter }
     }

@@ -67,7 +67,8 @@ async fn limits_memory_of_unauthenticated_peers() {
     let address = listener.local_addr().unwrap();
     let limiter = ConnectionLimiter::new(2 * UNAUTHENTICATED_PEERS, true);
     let limits = Limits { unread: 1 << 20, ..Limits::new(2 * UNAUTHENTICATED_PEERS) };
-    let (router, budget) = (authenticator().wrap(router), Budget::new(1 << 30));
+    let router = authenticator().wrap(router);
+    let budget = Budget::new(1 << 30);
     let pages = PageRules::default();
     tokio::spawn(serve(listener, router, limits, limiter.clone(), budget, None, pages));
 
@@ -100,7 +101,8 @@ async fn counts_earlier_requests_of_idle_unauthenticated_peers() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let limits = Limits { unread: 1 << 20, ..Limits::new(CONNECTIONS) };
-    let (limiter, budget) = (ConnectionLimiter::new(CONNECTIONS, true), Budget::new(1 << 20));
+    let limiter = ConnectionLimiter::new(CONNECTIONS, true);
+    let budget = Budget::new(1 << 20);
     tokio::spawn(serve(listener, router, limits, limiter, budget, None, PageRules::default()));
 
     let mut peer = send_burst(address, "/watch", b"", 1, 1).await;
@@ -130,8 +132,10 @@ async fn unauthenticated_streams_do_not_lock_out_authenticated_callers() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let limiter = ConnectionLimiter::new(CONNECTIONS, true);
-    let (limits, budget) = (Limits::new(CONNECTIONS), Budget::new(1 << 20));
-    let (router, pages) = (authenticator().wrap(router), PageRules::default());
+    let limits = Limits::new(CONNECTIONS);
+    let budget = Budget::new(1 << 20);
+    let router = authenticator().wrap(router);
+    let pages = PageRules::default();
     tokio::spawn(serve(listener, router, limits, limiter.clone(), budget, None, pages));
 
     let ops = Credential::new("ops", "x");
@@ -160,11 +164,14 @@ async fn streams_of_one_principal_do_not_lock_out_other_principals() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let limiter = ConnectionLimiter::new(CONNECTIONS, true);
-    let (limits, budget) = (Limits::new(CONNECTIONS), Budget::new(1 << 20));
-    let (router, pages) = (authenticator().wrap(router), PageRules::default());
+    let limits = Limits::new(CONNECTIONS);
+    let budget = Budget::new(1 << 20);
+    let router = authenticator().wrap(router);
+    let pages = PageRules::default();
     tokio::spawn(serve(listener, router, limits, limiter.clone(), budget, None, pages));
 
-    let (ops, guest) = (Credential::new("ops", "x"), Credential::new("guest", "x"));
+    let ops = Credential::new("ops", "x");
+    let guest = Credential::new("guest", "x");
     let earlier = open_stream(address, "/events", Some(&ops)).await;
     let mut guests = Vec::new();
     for _ in 0..3 * CONNECTIONS {
@@ -219,7 +226,8 @@ async fn accepts_few_streams_until_the_peer_is_authenticated() {
     // Use a low memory limit. If the server accepted a thousand streams from one peer, they would
     // exceed the limit, and the server would close that connection.
     let limits = Limits { unread: 3 << 20, ..Limits::new(CONNECTIONS) };
-    let (router, budget) = (authenticator().wrap(router), Budget::new(1 << 20));
+    let router = authenticator().wrap(router);
+    let budget = Budget::new(1 << 20);
     tokio::spawn(serve(
         listener,
         router,

@@ -58,7 +58,8 @@ async fn start_server(memory_limit: usize) -> SocketAddr {
         peer: long_timeout,
         ..Limits::new(1000)
     };
-    let (limiter, budget) = (ConnectionLimiter::new(1000, false), Budget::new(1 << 20));
+    let limiter = ConnectionLimiter::new(1000, false);
+    let budget = Budget::new(1 << 20);
     tokio::spawn(serve(listener, router, limits, limiter, budget, None, PageRules::default()));
     address
 }
@@ -74,7 +75,8 @@ async fn open_stream(body: Body) -> Body {
 }
 
 fn frame(kind: u8, flags: u8, request: usize, payload: &[u8]) -> Vec<u8> {
-    let (length, stream) = (payload.len() as u32, 2 * request as u32 + 1);
+    let length = payload.len() as u32;
+    let stream = 2 * request as u32 + 1;
     [&length.to_be_bytes()[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
 }
 

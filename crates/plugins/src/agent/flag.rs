@@ -78,7 +78,8 @@ impl FromStr for PluginFlag {
         }
         let socket = socket_flag(address)?;
         path_flag(address).map_err(FlagError::SharedDirectory)?;
-        let (mut timeout, mut on_failure) = (TIMEOUT_DEFAULT, OnFailure::Fail);
+        let mut timeout = TIMEOUT_DEFAULT;
+        let mut on_failure = OnFailure::Fail;
         for option in parts {
             match option.split_once('=') {
                 Some(("timeout", value)) => timeout = parse_timeout(value)?,
@@ -98,7 +99,8 @@ fn parse_timeout(text: &str) -> Result<Duration, FlagError> {
 
 impl fmt::Display for PluginFlag {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (socket, timeout) = (self.socket.display(), format_duration(self.timeout));
+        let socket = self.socket.display();
+        let timeout = format_duration(self.timeout);
         let on_failure = match self.on_failure {
             OnFailure::Fail => "fail",
             OnFailure::Ignore => "ignore",

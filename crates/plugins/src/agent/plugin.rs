@@ -66,7 +66,8 @@ impl Drop for FailureGuard<'_> {
 
 impl Plugin {
     pub(super) fn new(flag: PluginFlag, health: Arc<Health>) -> Self {
-        let (link, slots) = (watch::Sender::default(), Semaphore::new(CALLS_MAX));
+        let link = watch::Sender::default();
+        let slots = Semaphore::new(CALLS_MAX);
         Plugin { flag, health, description: None, link, slots }
     }
 
@@ -166,7 +167,8 @@ impl Plugin {
         response: impl Future<Output = Result<R, Status>>,
         validate: impl FnOnce(R) -> Result<T, InvalidResponse>,
     ) -> Result<T, CallError> {
-        let (started, timeout) = (Instant::now(), self.flag.timeout);
+        let started = Instant::now();
+        let timeout = self.flag.timeout;
         let result = match tokio::time::timeout(timeout, response).await {
             Err(_) => Err(CallError::Timeout { method, timeout, socket: self.flag.socket.clone() }),
             Ok(Err(status)) => Err(CallError::Failed { method, message: status_text(&status) }),

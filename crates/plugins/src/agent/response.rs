@@ -85,9 +85,10 @@ fn resolve_mount(mount: Mount, container: &Container) -> Result<Mount, InvalidRe
     let require =
         |is_valid, rule| InvalidResponse::unless(is_valid, "path", &mount.container_path, rule);
     let has_image = !container.image.is_empty();
-    let covers_sandbox = match has_image {
-        true => target.parent().is_none(),
-        false => Path::new(&container.sandbox).starts_with(&target),
+    let covers_sandbox = if has_image {
+        target.parent().is_none()
+    } else {
+        Path::new(&container.sandbox).starts_with(&target)
     };
     require(!covers_sandbox, "must not cover the sandbox")?;
     if !has_image && !target.starts_with(&container.sandbox) {
@@ -109,7 +110,8 @@ fn resolve_device(
     let is_block = node.file_type().is_block_device();
     let is_device = is_block || node.file_type().is_char_device();
     InvalidResponse::unless(is_device, "path", &path, "must be a device node")?;
-    let (major, minor) = (nix::libc::major(node.rdev()), nix::libc::minor(node.rdev()));
+    let major = nix::libc::major(node.rdev());
+    let minor = nix::libc::minor(node.rdev());
     Ok(DeviceNode { host_path, container_path: path, is_block, major, minor, read_only })
 }
 

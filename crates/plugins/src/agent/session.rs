@@ -64,7 +64,8 @@ async fn synchronize(
 
 /// Reopens the stream of limitations whenever it ends. Launches do not depend on the stream.
 async fn watch(plugin: &Plugin, table: &Table, connection: &Connection) -> Infallible {
-    let (mut retry, mut has_warned) = (RetryTimer::new(), false);
+    let mut retry = RetryTimer::new();
+    let mut has_warned = false;
     loop {
         let result = receive_limitations(plugin, table, connection.clone()).await;
         plugin.health.count(&result);

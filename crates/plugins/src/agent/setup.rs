@@ -76,12 +76,13 @@ impl AgentPlugins {
     pub async fn describe(&mut self, is_new_agent: bool) {
         let store = &self.store;
         let describe = self.plugins.iter_mut().map(|plugin| async move {
-            plugin.description = match is_new_agent {
-                true => Some(wait_for_description(plugin).await),
-                false => match timeout(RESTART_DELAY_MAX, plugin.connect()).await {
+            plugin.description = if is_new_agent {
+                Some(wait_for_description(plugin).await)
+            } else {
+                match timeout(RESTART_DELAY_MAX, plugin.connect()).await {
                     Ok(Ok((_, _, description))) => Some(description),
                     _ => store.load_description(&plugin.flag.name),
-                },
+                }
             };
             plugin.description.iter().for_each(|description| plugin.set_calls(description));
         });
@@ -138,7 +139,8 @@ fn names<N: Into<String>>(
 }
 
 async fn wait_for_description(plugin: &Plugin) -> DescribeResponse {
-    let (mut retry, mut last_error) = (RetryTimer::new(), String::new());
+    let mut retry = RetryTimer::new();
+    let mut last_error = String::new();
     loop {
         let error = match plugin.connect().await {
             Ok((_, _, description)) => return description,

@@ -108,7 +108,8 @@ impl Fixture {
     }
 
     fn prepare(&self, id: &str, resources: &str) -> JoinHandle<Hooks> {
-        let (plugins, container) = (Arc::clone(&self.plugins), container(id, resources));
+        let plugins = Arc::clone(&self.plugins);
+        let container = container(id, resources);
         tokio::spawn(async move { plugins.prepare(container).await.unwrap() })
     }
 
@@ -184,7 +185,8 @@ async fn refuses_duplicate_names_and_a_ninth_plugin() {
             AgentPlugins::new(&vec![flag.clone(); count], "".as_ref(), &Monitor::default());
         assert!(plugins.unwrap_err().to_string().contains(expected));
     }
-    let (fixture, mut info) = (Fixture::start().await, Default::default());
+    let fixture = Fixture::start().await;
+    let mut info = Default::default();
     fixture.plugins.extend(&mut info, "*").unwrap();
     let error = fixture.plugins.extend(&mut info, "*").unwrap_err().to_string();
     assert!(error.starts_with("plugin 'p' adds the resource 'fpgas'"), "{error}");
@@ -192,7 +194,8 @@ async fn refuses_duplicate_names_and_a_ninth_plugin() {
 
 #[tokio::test]
 async fn running_container_cannot_gain_resources_without_a_call() {
-    let (directory, flag) = (TempDir::new().unwrap(), "p=unix:///run/p/s".parse().unwrap());
+    let directory = TempDir::new().unwrap();
+    let flag = "p=unix:///run/p/s".parse().unwrap();
     let mut plugins = AgentPlugins::new(&[flag], directory.path(), &Monitor::default()).unwrap();
     let fpga: Resources = "fpgas:1".parse().unwrap();
     let description = wire::DescribeResponse {

@@ -97,7 +97,8 @@ async fn forward_messages(
     let mut membership = inbox.membership.subscribe();
     // This send cannot fail for lack of space: the channel is empty.
     let _ = responses.try_send(Ok(own_hello));
-    let (ended, group_known) = (inbox.ended(), inbox.founded());
+    let ended = inbox.ended();
+    let group_known = inbox.founded();
     tokio::pin!(ended, group_known);
     loop {
         let absent_at = membership.borrow_and_update().absent_at(peer_hello.from);

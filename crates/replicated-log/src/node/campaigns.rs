@@ -82,7 +82,8 @@ impl Node {
     /// Returns the number of voters that campaign before this node if the leader is lost. Followers
     /// campaign in the order of their ids.
     pub fn campaign_rank(&self) -> u32 {
-        let (own_id, leader) = (self.config.node_id, self.leader());
+        let own_id = self.config.node_id;
+        let leader = self.leader();
         let voters = &self.raw.store().members().voters;
         voters.iter().filter(|id| **id < own_id && Some(**id) != leader).count() as u32
     }

@@ -83,7 +83,8 @@ impl Node {
 
     pub(super) fn notify_members(&mut self, token: Option<u64>, emit: Emit<'_>) {
         let members = self.raw.store().members();
-        let (voters, learners) = (members.voters.clone(), members.learners.clone());
+        let voters = members.voters.clone();
+        let learners = members.learners.clone();
         emit(Effect::Event(LogEvent::Members { voters, learners, token }));
         self.notify_removed(emit);
     }

@@ -22,7 +22,8 @@ impl Node {
     pub fn applied(&mut self, index: u64) -> Result<(), WriteError> {
         self.applied = self.applied.max(index.min(self.raw.raft.raft_log.applied));
         let storage = self.raw.store();
-        let (bytes, mut retain_bytes) = (storage.bytes(), self.config.retain_bytes);
+        let bytes = storage.bytes();
+        let mut retain_bytes = self.config.retain_bytes;
         let is_alone = self.is_alone();
         if is_alone {
             retain_bytes = retain_bytes.min(SINGLE_NODE_RETAIN_BYTES);

@@ -80,8 +80,9 @@ impl Node {
         step("state.released");
         step("state.synced");
         let batch = spool.read(&store).map_err(|error| LogError::Restore(error.into()))?;
-        let (conf_index, group, index) =
-            (spool.header().conf_index, spool.header().group, metadata.index);
+        let conf_index = spool.header().conf_index;
+        let group = spool.header().group;
+        let index = metadata.index;
         step("state.installing");
         self.raw
             .mut_store()
@@ -104,7 +105,8 @@ impl Node {
     /// Forgets transfers to removed nodes, and transfers from a term that this node no longer
     /// leads.
     pub(super) fn forget_transfers(&mut self) {
-        let (is_leader, term) = (self.is_leader(), self.raw.raft.term);
+        let is_leader = self.is_leader();
+        let term = self.raw.raft.term;
         let members = self.raw.store().members().clone();
         self.raw
             .mut_store()

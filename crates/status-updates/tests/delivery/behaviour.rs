@@ -136,7 +136,8 @@ fn ignores_duplicate_updates_and_acknowledgements() {
 #[test]
 fn rejects_unmatched_acknowledgements() {
     let mut streams = connected();
-    let (in_flight, acknowledged) = (uuid(1), uuid(2));
+    let in_flight = uuid(1);
+    let acknowledged = uuid(2);
     streams.push(START, "a", update(1)).unwrap();
     streams.push(START, "a", update(2)).unwrap();
     assert_eq!(

@@ -52,8 +52,10 @@ fn verify(
 ) -> Result<(), Error> {
     let mut roots = RootCertStore::empty();
     roots.add(root.self_signed()).unwrap();
-    let (roots, provider) = (Arc::new(roots), Arc::new(ring::default_provider()));
-    let (name, now) = (ServerName::try_from(HOST).unwrap(), UnixTime::now());
+    let roots = Arc::new(roots);
+    let provider = Arc::new(ring::default_provider());
+    let name = ServerName::try_from(HOST).unwrap();
+    let now = UnixTime::now();
     let server = BoundedServerVerifier::new(Arc::clone(&roots), &provider);
     let client = BoundedClientVerifier::optional(roots, provider).unwrap();
     let result = server.verify_server_cert(leaf, chain, &name, &[], now).map(drop);

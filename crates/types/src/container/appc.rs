@@ -41,7 +41,8 @@ mod tests {
     fn name_has_id_and_discovery_labels_only() {
         let name = |key: &str, value: &str| {
             let labels = vec![v1::Label { key: key.into(), value: Some(value.into()) }];
-            let (id, labels) = (Some("x".into()), Some(v1::Labels { labels }));
+            let id = Some("x".into());
+            let labels = Some(v1::Labels { labels });
             ImageRequest::appc_name(&v1::image::Appc { name: "a/b".into(), id, labels })
         };
         assert_eq!(name("version", "1").unwrap(), "appc://a/b,version=1,id=x");

@@ -20,7 +20,8 @@ pub(super) fn parse_volume(
         [source, target, options] => (source, target, options),
         _ => return Err(invalid("use TARGET, SOURCE:TARGET or SOURCE:TARGET:OPTIONS")),
     };
-    let (mut read_only, mut copy) = (false, true);
+    let mut read_only = false;
+    let mut copy = true;
     for option in options.split(',') {
         match option {
             "ro" => read_only = true,
@@ -51,7 +52,8 @@ pub(super) fn parse_tmpfs(
     invalid: impl Fn(&str) -> ContainerError,
 ) -> Result<VolumeRequest, ContainerError> {
     let (target, options) = text.split_once(':').unwrap_or((text, ""));
-    let (mut tmpfs, mut read_only) = (TmpfsRequest::default(), false);
+    let mut tmpfs = TmpfsRequest::default();
+    let mut read_only = false;
     let rule = "use options of tmpfs(5), for example /run:noexec,size=64m,mode=755";
     for option in options.split(',') {
         match option {
@@ -101,8 +103,12 @@ pub(super) fn parse_mount(
     text: &str,
     invalid: impl Fn(&str) -> ContainerError,
 ) -> Result<VolumeRequest, ContainerError> {
-    let (mut kind, mut source, mut target) = ("volume", "", "");
-    let (mut tmpfs, mut read_only, mut copy) = (TmpfsRequest::default(), false, true);
+    let mut kind = "volume";
+    let mut source = "";
+    let mut target = "";
+    let mut tmpfs = TmpfsRequest::default();
+    let mut read_only = false;
+    let mut copy = true;
     let mut driver = "";
     let mut options = BTreeMap::new();
     let bad_field = || invalid("a field is invalid; docs/tasks/images.md lists the fields");

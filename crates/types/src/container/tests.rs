@@ -47,7 +47,8 @@ fn refuses_deep_volume_paths() {
         volumes: vec![volume(target, source)],
         ..mesos_info()
     };
-    let (deepest, too_deep) = ("d/".repeat(32), "d/".repeat(33));
+    let deepest = "d/".repeat(32);
+    let too_deep = "d/".repeat(33);
     ContainerRequest::parse(Some(&info(&deepest, &deepest))).unwrap();
     assert_refused(&info(&too_deep, "data"), "more than 32 components");
     assert_refused(&info("data", &too_deep), "more than 32 components");

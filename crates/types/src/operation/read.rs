@@ -192,7 +192,8 @@ fn parse_volumes(field: &'static str, messages: &[v1::Resource]) -> Result<Resou
         }
         let role = volume.reservation_role().unwrap_or_default();
         if copies > 1 || !ids.insert((role.to_owned(), id.to_owned())) {
-            let (id, role) = (id.to_owned(), role.to_owned());
+            let id = id.to_owned();
+            let role = role.to_owned();
             return Err(Fault::RepeatedId { field, id, role });
         }
     }

@@ -336,7 +336,8 @@ fn valid_operation() -> impl Strategy<Value = (Resources, ResourceOperation)> {
     let amount = 1u32..1000;
     (0usize..6, amount.clone(), amount, any::<bool>(), any::<bool>()).prop_map(
         |(kind, first, second, refined, shared)| {
-            let (small, large) = (first.min(second), first.max(second) + 1);
+            let small = first.min(second);
+            let large = first.max(second) + 1;
             let role = if refined { "web/inner" } else { "web" };
             let base = if refined { "disk(web):" } else { "disk:" };
             let disk =

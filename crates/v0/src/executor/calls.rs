@@ -50,7 +50,8 @@ fn reregister(fields: Reader<'_>) -> Result<Writer, DecodeError> {
         fields.required(2, "framework_id")?,
         fields.required(1, "executor_id")?,
     );
-    let (tasks, updates) = (fields.all(3), fields.all(4));
+    let tasks = fields.all(3);
+    let updates = fields.all(4);
     let mut unacknowledged = Writer::default().all(1, tasks);
     for update in updates {
         unacknowledged = unacknowledged.bytes(2, status_update(Reader::new(update)?)?);

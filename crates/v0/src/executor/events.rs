@@ -66,18 +66,19 @@ impl Translator {
         self.framework = framework_info.id.clone()?;
         self.executor = executor_info.executor_id.clone();
         self.framework_info = framework_info;
-        Some(match self.is_return {
-            true => Writer::default()
+        Some(if self.is_return {
+            Writer::default()
                 .message(1, &self.agent)
                 .message(2, &agent_info)
-                .named("ExecutorReregisteredMessage"),
-            false => Writer::default()
+                .named("ExecutorReregisteredMessage")
+        } else {
+            Writer::default()
                 .message(2, &executor_info)
                 .message(3, &self.framework)
                 .message(4, &self.framework_info)
                 .message(5, &self.agent)
                 .message(6, &agent_info)
-                .named("ExecutorRegisteredMessage"),
+                .named("ExecutorRegisteredMessage")
         })
     }
 

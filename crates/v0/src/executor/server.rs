@@ -128,7 +128,8 @@ impl<A: Agent> Executors<A> {
         let from = Driver { upid: from, claims: self.authenticate(&receiver)? };
         let Config { limits, budget, message_bytes_max, .. } = &self.config;
         let body = read_body(&head.headers, body, *message_bytes_max, limits, budget).await?;
-        let (is_return, budget) = (name == REREGISTER, budget.clone());
+        let is_return = name == REREGISTER;
+        let budget = budget.clone();
         let DecodedCall { call, charge: _charge } =
             body.parse(move |body| parse(&name, &body, &budget)).await?;
         if let Some(ExecutorClaims { fid, eid, .. }) = &from.claims

@@ -96,7 +96,8 @@ impl Challenge {
     ) -> Result<Principal, Error> {
         let response = String::from_utf8_lossy(response);
         let (name, actual) = response.rsplit_once(' ').unwrap_or_default();
-        let (principal, secret) = (Principal::new(name), credentials.plain_secret(name));
+        let principal = Principal::new(name);
+        let secret = credentials.plain_secret(name);
         let expected = digest(secret.as_deref().unwrap_or_default(), &self.text);
         match secret {
             Some(_) if expected.as_bytes().ct_eq(actual.as_bytes()).into() => Ok(principal),

@@ -70,8 +70,10 @@ pub fn parse(name: &str, body: &Bytes, budget: &Budget) -> Result<Message, Error
 /// fields.
 fn subscribe(fields: Reader<'_>, budget: &Budget) -> Result<Message, Error> {
     let old = Reader::new(fields.required(SUBSCRIBE, "subscribe")?)?;
-    let (info, force, suppressed_roles, constraints) =
-        (old.all(1), old.varint(2), old.all(3), old.all(4));
+    let info = old.all(1);
+    let force = old.varint(2);
+    let suppressed_roles = old.all(3);
+    let constraints = old.all(4);
     let call = Writer::default()
         .all(FRAMEWORK_ID, fields.all(FRAMEWORK_ID))
         .int32(TYPE, Type::Subscribe as i32)

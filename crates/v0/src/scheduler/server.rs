@@ -112,9 +112,10 @@ impl<M: Master> Schedulers<M> {
         }
         let is_admitted = principal.is_some() || !self.config.requires_authentication;
         // An unauthenticated sender must not use the shared memory budget.
-        let (limit, budget) = match is_admitted {
-            true => (self.config.message_bytes_max, self.config.budget.clone()),
-            false => (FREE_BYTES, Budget::new(0)),
+        let (limit, budget) = if is_admitted {
+            (self.config.message_bytes_max, self.config.budget.clone())
+        } else {
+            (FREE_BYTES, Budget::new(0))
         };
         let body = read_body(&head.headers, body, limit, &self.config.limits, &budget).await?;
         let name = envelope.name.clone();

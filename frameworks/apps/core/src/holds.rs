@@ -174,9 +174,10 @@ impl Holds {
         {
             return;
         }
-        match is_from_backup {
-            true => store.put(Table::Holds, app, app),
-            false => store.delete(Table::Holds, app),
+        if is_from_backup {
+            store.put(Table::Holds, app, app)
+        } else {
+            store.delete(Table::Holds, app)
         }
     }
 

@@ -262,9 +262,10 @@ impl Instance {
         let is_unchecked =
             self.app.health_checks.is_empty() && task.checked_containers().next().is_none();
         let is_healthy = is_unchecked || task.health.healthy == Some(true);
-        let passes_checks = match self.is_foreign {
-            true => task.health.healthy != Some(false),
-            false => is_healthy && (self.app.readiness_checks.is_empty() || task.ready),
+        let passes_checks = if self.is_foreign {
+            task.health.healthy != Some(false)
+        } else {
+            is_healthy && (self.app.readiness_checks.is_empty() || task.ready)
         };
         match task.state {
             state if has_ended(state) => Phase::Idle,

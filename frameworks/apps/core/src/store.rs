@@ -287,9 +287,10 @@ fn tenant_in_key(key: &str) -> Option<PathId> {
         return Some(tenant::of_group(&group.parse().ok()?));
     }
     let (_, name) = key.split_once(':')?;
-    let app = match name.starts_with('/') {
-        true => name.split('@').next()?.parse().ok()?,
-        false => InstanceId::parse(name)?.app,
+    let app = if name.starts_with('/') {
+        name.split('@').next()?.parse().ok()?
+    } else {
+        InstanceId::parse(name)?.app
     };
     Some(tenant::of_app(&app))
 }

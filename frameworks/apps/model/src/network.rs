@@ -160,9 +160,10 @@ impl App {
                 None => return format!("/containers({position})/endpoints({index})"),
             }
         }
-        match self.uses_host_network() {
-            true => format!("/portDefinitions({index})"),
-            false => format!("/container/portMappings({index})"),
+        if self.uses_host_network() {
+            format!("/portDefinitions({index})")
+        } else {
+            format!("/container/portMappings({index})")
         }
     }
 

@@ -13,7 +13,8 @@ impl HierarchicalAllocator {
         if let Some(fault) = &self.fault {
             return Err(fault.clone());
         }
-        let (mut total, mut free) = (Amounts::default(), Amounts::default());
+        let mut total = Amounts::default();
+        let mut free = Amounts::default();
         let mut held = BTreeMap::<NodeId, (Amounts, u32)>::new();
         for (_, agent) in self.agents.iter() {
             check_agent(agent)?;
@@ -65,8 +66,8 @@ impl HierarchicalAllocator {
 /// Checks `no-double-offer`: free plus allocated resources never exceed the total.
 fn check_agent(agent: &Agent) -> Result<(), Violation> {
     let used = agent.used();
-    let (total, free) =
-        (agent.total().non_shared() + agent.pool().clone(), agent.free().resources.non_shared());
+    let total = agent.total().non_shared() + agent.pool().clone();
+    let free = agent.free().resources.non_shared();
     // Revocable resources may be borrowed beyond a pool that has shrunk.
     let used_non_shared = used.non_shared().without(&used.revocable().without(&total));
     // Normally, free plus allocated resources equal the total. If the agent's total has shrunk, the

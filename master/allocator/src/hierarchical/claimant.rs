@@ -203,7 +203,8 @@ impl<'a> Claimant<'a> {
             by_limit: false,
             by_headroom: false,
         };
-        let (client, cache) = (self.id.client, &mut FilterCache::default());
+        let client = self.id.client;
+        let cache = &mut FilterCache::default();
         self.allocator.obstacle(number, agent, client, self.preferences, &eligible, cache).is_none()
     }
 }

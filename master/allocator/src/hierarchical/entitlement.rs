@@ -75,7 +75,8 @@ impl Claim<'_> {
         // Compare the same two siblings as the allocation order does.
         let level = role.split('/').zip(rival.split('/')).take_while(|(a, b)| a == b).count();
         let weight = |role| self.weights(role).get(level).map_or(1.0, |weight| weight.to_f64());
-        let (own, victim) = (weight(role), weight(rival));
+        let own = weight(role);
+        let victim = weight(rival);
         (own > victim).then_some(Entitlement::Weight { own, victim })
     }
 
@@ -84,7 +85,8 @@ impl Claim<'_> {
     pub(super) fn shortage(&self, agent: &Agent, available: &Resources) -> Shortage {
         let demand = self.claimant.demand;
         let reserved = available.filter(|resource| !resource.reservations.is_empty());
-        let (mut needed, mut scarce) = (Amounts::default(), Vec::new());
+        let mut needed = Amounts::default();
+        let mut scarce = Vec::new();
         for (name, amount) in demand.quantities.iter() {
             let unreserved = amount.saturating_sub(demand.accepted_amount(&reserved, name));
             needed.change(name, unreserved.thousandths().max(0));

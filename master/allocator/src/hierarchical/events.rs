@@ -144,11 +144,10 @@ impl Allocator for HierarchicalAllocator {
         if std::mem::replace(&mut state.has_condition, has_condition) == has_condition {
             return;
         }
-        let needs_pass = match has_condition {
-            true => self.end_holds_for_condition(number),
-            false => {
-                self.frameworks.values().any(|state| state.options.capabilities.agent_conditions)
-            }
+        let needs_pass = if has_condition {
+            self.end_holds_for_condition(number)
+        } else {
+            self.frameworks.values().any(|state| state.options.capabilities.agent_conditions)
         };
         if needs_pass {
             self.enqueue_agent(now, number);

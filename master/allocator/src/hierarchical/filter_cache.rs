@@ -76,7 +76,8 @@ mod tests {
         let first = DeclinedResources::new(list(200), &usage, std::iter::empty());
         let second = DeclinedResources::new(list(200), &usage, std::iter::once(&first));
         let shorter = DeclinedResources::new(list(100), &usage, std::iter::once(&first));
-        let (mut cache, offer) = (FilterCache::default(), list(150));
+        let mut cache = FilterCache::default();
+        let offer = list(150);
         assert!(cache.contains(&first, &offer));
         let checks = cache.checks;
         assert!(checks > 0);

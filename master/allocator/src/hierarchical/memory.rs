@@ -63,7 +63,8 @@ mod tests {
 
     #[test]
     fn counts_the_principals_of_reservations_and_volumes() {
-        let (empty, long) = (list_bytes(&volume("", "")), "p".repeat(1000));
+        let empty = list_bytes(&volume("", ""));
+        let long = "p".repeat(1000);
         assert_eq!(list_bytes(&volume(&long, "")), empty + 1000);
         assert_eq!(list_bytes(&volume("", &long)), empty + 1000);
     }

@@ -80,7 +80,8 @@ impl HierarchicalAllocator {
     pub(super) fn partial_pass(&mut self, now: Now, agents: &[&AgentId]) -> Vec<Allocation> {
         self.tree.refresh();
         self.apply_quota_changes();
-        let (mut offers, mut checks) = (Vec::new(), 0);
+        let mut offers = Vec::new();
+        let mut checks = 0;
         for agent in agents {
             if checks < CHECKS_MAX
                 && let Some(number) = self.agent_numbers.get(*agent)
@@ -148,7 +149,8 @@ impl HierarchicalAllocator {
         if hold.is_some() && agent.free().is_plain {
             return None;
         }
-        let (mut withheld, mut limited_roles) = (false, SmallVec::<[NodeId; 4]>::new());
+        let mut withheld = false;
+        let mut limited_roles = SmallVec::<[NodeId; 4]>::new();
         let mut free_scans =
             ScanCache::<EligibleResources>::new(agent.total(), &agent.free().resources);
         let mut filter_cache = FilterCache::default();
@@ -306,8 +308,9 @@ impl HierarchicalAllocator {
         let Pick { client, part } = pick;
         let agent = self.agents.get_mut(number)?;
         let client_info = self.tree.client_of(client)?;
-        let (framework, role, quota_role) =
-            (client_info.framework.clone(), client_info.role.clone(), client_info.quota_role);
+        let framework = client_info.framework.clone();
+        let role = client_info.role.clone();
+        let quota_role = client_info.quota_role;
         let resources;
         let free = agent.free();
         if part.is_none()

@@ -112,7 +112,8 @@ impl HierarchicalAllocator {
             return Step::Offered;
         }
         let (agents, rest) = self.agents_to_search(claimant, first);
-        let (mut plans, mut reason) = (Vec::new(), PreemptionState::NoVictims);
+        let mut plans = Vec::new();
+        let mut reason = PreemptionState::NoVictims;
         for (number, agent) in agents {
             match claim.plan(now, number, agent, occupancy) {
                 Ok(preemption) => plans.push((number, preemption)),

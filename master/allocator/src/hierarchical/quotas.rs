@@ -180,7 +180,8 @@ impl Quotas {
     pub(super) fn remove(&mut self, role: NodeId) -> Vec<NodeId> {
         self.replace(role, None, Amounts::default());
         self.withheld.mark_all_for_recheck();
-        let (mut unused, mut next) = (Vec::new(), Some(role));
+        let mut unused = Vec::new();
+        let mut next = Some(role);
         while let Some(role) = next
             && let Some(RoleQuota { quota: None, children: 0, parent, .. }) =
                 self.by_role.get(&role)
@@ -219,8 +220,8 @@ impl Quotas {
                 change(&mut role_quota.consumed);
             }
             role_quota.unmet_below.add(&growth);
-            let (unmet, quota_priority) =
-                (std::mem::take(&mut role_quota.unmet), role_quota.quota_priority);
+            let unmet = std::mem::take(&mut role_quota.unmet);
+            let quota_priority = role_quota.quota_priority;
             role_quota.recount(&self.minimum);
             self.withheld.unmet_grew |= !unmet.covers(&role_quota.unmet);
             if quota_priority != role_quota.quota_priority {

@@ -425,7 +425,8 @@ impl RoleTree {
             key_of(children.range::<str, _>((Bound::Unbounded, Bound::Excluded(name))).next_back());
         let after =
             key_of(children.range::<str, _>((Bound::Excluded(name), Bound::Unbounded)).next());
-        let (low, high) = (before.unwrap_or(0), after.unwrap_or(u64::MAX));
+        let low = before.unwrap_or(0);
+        let high = after.unwrap_or(u64::MAX);
         let half = (high - low) / 2;
         (half > 0).then(|| match (before, after) {
             (Some(_), None) => low + half.min(STEP),

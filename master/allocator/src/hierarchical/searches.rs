@@ -83,7 +83,8 @@ impl Searches {
 
     pub(super) fn set_due(&mut self, id: DemandId, due: u64) {
         let Some(search) = self.by_demand.get_mut(&id) else { return };
-        let (top_role, before) = (search.top_role, std::mem::replace(&mut search.due, due));
+        let top_role = search.top_role;
+        let before = std::mem::replace(&mut search.due, due);
         self.change_queue(top_role, |queue| {
             queue.demands.remove(&(before, id));
             queue.demands.insert((due, id));

@@ -96,7 +96,8 @@ fn recover(
     resources: &Resources,
     refuse_for: Option<Duration>,
 ) {
-    let (framework, agent) = (FrameworkId::from(framework), AgentId::from(agent));
+    let framework = FrameworkId::from(framework);
+    let agent = AgentId::from(agent);
     allocator.recover(now, &framework, &agent, resources, refuse_for);
 }
 

@@ -117,7 +117,8 @@ impl Claim<'_> {
         candidates: Vec<(Occupant, Freed)>,
     ) -> Result<Victims, PreemptionState> {
         let claimant = self.claimant;
-        let (mut victims, mut failure) = (Vec::new(), PreemptionState::NoVictims);
+        let mut victims = Vec::new();
+        let mut failure = PreemptionState::NoVictims;
         if claimant.fits(trial) {
             return Ok(victims);
         }

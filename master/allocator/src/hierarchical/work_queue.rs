@@ -189,7 +189,8 @@ mod tests {
     #[test]
     fn yields_changed_agents_then_expired_filters_then_rounds() {
         let mut work_queue = work_queue(3);
-        let (first_node, second_node) = (NodeId::from(1), NodeId::from(2));
+        let first_node = NodeId::from(1);
+        let second_node = NodeId::from(2);
         assert!(work_queue.is_empty(), "becoming a candidate does not queue an agent");
         work_queue.start_round(first_node);
         work_queue.add_for_client(agent(1), second_node);

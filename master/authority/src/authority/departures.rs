@@ -24,7 +24,8 @@ impl Authority {
         let key = request.proof.verify_leave();
         let key =
             key.ok_or(AuthorityError::Denied("a signed request to leave may remove a machine"))?;
-        let (key, step) = (key.fingerprint(), request.step);
+        let key = key.fingerprint();
+        let step = request.step;
         // A deposed leader would tell a newer machine that it is no member.
         self.leader.confirm().await?;
         let member = self.store.lock().await?.leaving_machine(key)?.clone();
@@ -72,7 +73,8 @@ impl Authority {
         let records = self.store.lock().await?;
         let owners = records.gone_owners(machine, &agents)?;
         for owner in &owners {
-            let (gone, successor) = (&owner.machine.name, &machine.name);
+            let gone = &owner.machine.name;
+            let successor = &machine.name;
             tracing::info!(gone, successor, "removing a gone machine, and revoking its key");
         }
         let changes = records.depart(now(), &owners)?;

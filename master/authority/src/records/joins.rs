@@ -78,7 +78,8 @@ impl Records {
             // it for used.
             return Ok(used.into_iter().flatten().collect());
         }
-        let (used, mut user) = (used?, self.user(name)?.clone());
+        let used = used?;
+        let mut user = self.user(name)?.clone();
         self.check_not_revoked(key)?;
         if self.subjects.contains_key(&key) {
             return Err(AuthorityError::KeyOfOtherUser);

@@ -25,7 +25,8 @@ impl Records {
     }
 
     pub(crate) fn remove_user(&self, now: Duration, User { name, keys, .. }: &User) -> Vec<Change> {
-        let (until, purpose) = (self.revocation_end(now), Purpose::User(name.clone()));
+        let until = self.revocation_end(now);
+        let purpose = Purpose::User(name.clone());
         let cutoff = Cutoff { added_again_ms: None, until };
         let mut changes =
             vec![Change::User(name.clone(), None), Change::Cutoff(name.clone(), Some(cutoff))];

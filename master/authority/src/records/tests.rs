@@ -97,7 +97,8 @@ fn agent_token_cannot_take_names_of_machines_or_daemons() {
 fn tokens_admit_only_their_kind() {
     use Holder::{Admin, Agent, AppScheduler, Master, ServiceScheduler};
     let mut cluster = Cluster::new();
-    let (agent, user) = (cluster.token(Purpose::Agent), cluster.add_user("ann").unwrap());
+    let agent = cluster.token(Purpose::Agent);
+    let user = cluster.add_user("ann").unwrap();
     cluster.join(&agent, ["a", "a"], &[(Agent, 1)]).unwrap();
     for holder in [Master, AppScheduler, ServiceScheduler, Admin, Holder::Router, Holder::User] {
         for token in [&agent, &user] {
@@ -157,7 +158,8 @@ fn user_cannot_have_principal_of_daemon() {
 #[test]
 fn used_token_works_again_only_for_same_key() {
     let mut cluster = Cluster::new();
-    let (master, user) = (cluster.token(Purpose::Master), cluster.add_user("ann").unwrap());
+    let master = cluster.token(Purpose::Master);
+    let user = cluster.add_user("ann").unwrap();
     cluster.join(&master, ["m", "mistyped"], &[(Holder::Master, 1)]).unwrap();
     for _before_and_after_expiry in 0..2 {
         cluster.join(&master, ["m", "m"], &[(Holder::Master, 1)]).unwrap();
@@ -219,7 +221,8 @@ fn keeps_revocation_until_no_certificate_can_be_valid() {
 fn restore_does_not_undo_removals() {
     let [mut current, mut restored] = [(); 2].map(|()| {
         let mut cluster = Cluster::new();
-        let (agent, user) = (cluster.token(Purpose::Agent), cluster.add_user("ann").unwrap());
+        let agent = cluster.token(Purpose::Agent);
+        let user = cluster.add_user("ann").unwrap();
         cluster.join(&agent, ["a", "a"], &[(Holder::Agent, 1)]).unwrap();
         cluster.log_in(&user, 2).unwrap();
         cluster
@@ -255,7 +258,8 @@ fn agents(states: &[Presence]) -> Agents {
 #[test]
 fn frees_only_names_of_gone_machines_without_masters() {
     use Presence::{Absent, Connected, Gone};
-    let (mut cluster, gone) = (two_machines(), Gone(2 * DAY));
+    let mut cluster = two_machines();
+    let gone = Gone(2 * DAY);
     for states in [&[][..], &[Absent], &[gone, Connected], &[gone, Absent], &[Gone(DAY / 2)]] {
         assert!(cluster.free_names(["a"; 2], &agents(states)).is_err(), "{states:?}");
     }

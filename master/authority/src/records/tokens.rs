@@ -83,9 +83,12 @@ impl Records {
             self.user(name)?;
         }
         let is_full = self.tokens.len() >= TOKENS_MAX;
-        let obsolete = self.tokens.iter().filter(|(_, token)| match is_full {
-            true => token.state != TokenState::Valid || token.has_expired(now),
-            false => token.info.expires + RETENTION_SECS < now.as_secs(),
+        let obsolete = self.tokens.iter().filter(|(_, token)| {
+            if is_full {
+                token.state != TokenState::Valid || token.has_expired(now)
+            } else {
+                token.info.expires + RETENTION_SECS < now.as_secs()
+            }
         });
         let mut changes = Vec::from_iter(obsolete.map(|(id, _)| Change::Token(id.clone(), None)));
         below(TOKENS_MAX, "valid tokens", self.tokens.len() - changes.len())?;

@@ -122,7 +122,8 @@ impl Master {
         let position = self.set_drain_state(now, id, false, None);
         self.rescind_inverse_offers_of_drain(id);
         let Some(agent) = self.agents.get(id) else { return Ok(position) };
-        let (link, to_be_removed) = (agent.link(), agent.awaits_removal());
+        let link = agent.link();
+        let to_be_removed = agent.awaits_removal();
         if let Some(link) = link {
             if was_drained {
                 let message = Drain { config: None, ended: true };

@@ -51,8 +51,8 @@ impl Master {
             let Some(framework) = framework.filter(|framework| framework.info() != info) else {
                 continue;
             };
-            let (framework_info, after) =
-                (Some(framework.info().clone()), framework.admitted_position());
+            let framework_info = Some(framework.info().clone());
+            let after = framework.admitted_position();
             let update = master_to_agent::Message::UpdateFramework(Box::new(UpdateFramework {
                 framework_info,
             }));

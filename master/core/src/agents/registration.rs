@@ -150,9 +150,10 @@ impl Master {
             tasks_considered_lost,
             reportable,
         };
-        let reconciliation = match register.task_digest.is_empty() {
-            true => self.reconcile_agent_tasks(now, &id, &register.tasks, &context),
-            false => Reconciliation::default(),
+        let reconciliation = if register.task_digest.is_empty() {
+            self.reconcile_agent_tasks(now, &id, &register.tasks, &context)
+        } else {
+            Reconciliation::default()
         };
         self.settle_executors(&id, &register.executors, &context.reportable);
         self.settle_ending(now, &id, &register);

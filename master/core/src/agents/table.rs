@@ -121,7 +121,8 @@ impl Agents {
     }
 
     pub(crate) fn counts(&self) -> AgentCounts {
-        let (connected, unreachable) = (self.by_link.len(), self.unreachable.len());
+        let connected = self.by_link.len();
+        let unreachable = self.unreachable.len();
         let unreachable_or_recovered = unreachable + self.recovered.len();
         let disconnected = self.by_id.len() - connected - unreachable_or_recovered;
         let active = connected - self.deactivated_links.len();

@@ -98,8 +98,8 @@ impl Master {
             Some(Type::Resize) => {
                 let call::Resize { operation_id, task_id, resources, limits } =
                     *call.resize.unwrap_or_default();
-                let (size, requester) =
-                    (v1::TaskSize { resources, limits }, Requester::Framework(operation_id));
+                let size = v1::TaskSize { resources, limits };
+                let requester = Requester::Framework(operation_id);
                 return Ok((
                     Answer::Accepted,
                     self.resize(now, id, &(&task_id).into(), size, requester)?,

@@ -48,7 +48,8 @@ impl Master {
             }
             let status = (!has_ended).then(|| {
                 let message = format!("Framework '{id}' was removed");
-                let (agent, reason) = (Some(&task.agent), Some(Reason::FrameworkRemoved));
+                let agent = Some(&task.agent);
+                let reason = Some(Reason::FrameworkRemoved);
                 Arc::new(from_master(now, &task.id, agent, final_state, reason, message))
             });
             if let Some(status) = &status {

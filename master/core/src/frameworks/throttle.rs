@@ -149,7 +149,8 @@ impl Master {
             limit.next_allowed_ns = now.mono_ns.saturating_add(limit.interval_ns());
             return self.process_call(now, throttled);
         }
-        let (capacity, per_second) = (limit.capacity(), limit.rate.per_second);
+        let capacity = limit.capacity();
+        let per_second = limit.rate.per_second;
         let task_bytes: usize = throttled.task_infos.iter().map(Bytes::len).sum();
         throttled.bytes = memory_of(&*throttled.call) + task_bytes;
         let too_large = limit.waiting_bytes + throttled.bytes > WAITING_BYTES_MAX;
@@ -159,9 +160,10 @@ impl Master {
                 format!("of principal '{principal}'")
             });
             let kind = kind.map_or("UNKNOWN", |kind| kind.as_str_name());
-            let cause = match limit.waiting.len() >= capacity {
-                true => format!("capacity({capacity}) exceeded: too many calls"),
-                false => format!("more than {} MiB of calls", WAITING_BYTES_MAX >> 20),
+            let cause = if limit.waiting.len() >= capacity {
+                format!("capacity({capacity}) exceeded: too many calls")
+            } else {
+                format!("more than {} MiB of calls", WAITING_BYTES_MAX >> 20)
             };
             let message = format!(
                 "Call {kind} dropped: {cause} of frameworks {owner} are already queued for their rate \
@@ -227,7 +229,8 @@ impl Master {
     /// Checks that each queue is within its capacity, and has a timer if it is not empty.
     pub(crate) fn check_throttle(&self) -> Result<(), Violation> {
         for (index, limit) in self.throttle.limits.iter().enumerate() {
-            let (count, capacity) = (limit.waiting.len(), limit.capacity());
+            let count = limit.waiting.len();
+            let capacity = limit.capacity();
             let detail = if count > capacity {
                 format!(
                     "{count} calls are queued for a rate limit, but the capacity of its queue is \

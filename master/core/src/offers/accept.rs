@@ -92,7 +92,8 @@ impl Master {
         for offer in &offers {
             remaining += &offer.resources;
         }
-        let (agent, role) = (first.agent.clone(), first.role.clone());
+        let agent = first.agent.clone();
+        let role = first.role.clone();
         let offered = remaining.clone();
         let mut transaction = AcceptTransaction::new(framework.clone(), agent, role, remaining);
         self.apply_operations(now, &mut transaction, accept.operations, task_infos);
@@ -161,7 +162,8 @@ impl Master {
         role: &str,
         plans: Vec<AgentPlan>,
     ) -> Position {
-        let (mut placements, mut messages) = (Vec::new(), Vec::new());
+        let mut placements = Vec::new();
+        let mut messages = Vec::new();
         for AgentPlan { agent, launches, demand } in plans {
             let mut transaction =
                 AcceptTransaction::new(framework.clone(), agent, role.to_owned(), demand);

@@ -90,7 +90,8 @@ impl Subscriber {
     ) -> (Event, Position) {
         let reset = std::mem::take(&mut self.needs_reset).then_some(true);
         let mut update = event::Availability { reset, ..event::Availability::default() };
-        let (mut bytes, mut after) = (0, Position(0));
+        let mut bytes = 0;
+        let mut after = Position(0);
         for _ in 0..agents_max {
             let Some(id) = self.queue.pop_front() else { break };
             self.queued.remove(&id);

@@ -139,7 +139,8 @@ impl Master {
                     (None, Some(window)) => (window, self.maintenance.machine_of(agent)),
                     (None, None) => continue,
                 };
-            let (url, admitted) = (agent_url(agent), agent.admitted_position());
+            let url = agent_url(agent);
+            let admitted = agent.admitted_position();
             let mut holders: BTreeSet<FrameworkId> =
                 agent.tasks().iter().map(|(framework, _)| framework.clone()).collect();
             let offers = agent.offers().iter().filter_map(|offer| self.offers.get(offer));

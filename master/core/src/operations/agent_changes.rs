@@ -23,7 +23,8 @@ impl Master {
             if !self.agents.contains(&operation.agent) {
                 continue;
             }
-            let (uuid, agent) = (operation.uuid, operation.agent.clone());
+            let uuid = operation.uuid;
+            let agent = operation.agent.clone();
             self.insert_operation(operation);
             self.view_operation(uuid);
             if let Some((role, growth)) = self.hold_for_resize(uuid) {

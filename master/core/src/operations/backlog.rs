@@ -99,7 +99,8 @@ mod tests {
         let mut backlog = Backlog::default();
         for uuid in &uuids {
             backlog.check(Some("alice"), Type::Reserve).expect("below the limit");
-            let (agent, info) = (AgentId::from("agent"), v1::offer::Operation::default());
+            let agent = AgentId::from("agent");
+            let info = v1::offer::Operation::default();
             let order = LaunchPosition { term: 1, sequence: 1 };
             let operation = Operation::begin(*uuid, None, agent, info, Vec::new(), order);
             backlog.add(Some("alice"), &operation);

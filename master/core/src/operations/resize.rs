@@ -72,7 +72,8 @@ impl Resizes {
         frameworks: &mut Frameworks,
         output: &mut Output,
     ) -> Resources {
-        let (mut released, mut placement) = (Resources::new(), None);
+        let mut released = Resources::new();
+        let mut placement = None;
         let Some(resize) = &operation.info.resize else { return released };
         let status = operation.latest();
         let has_finished = status.state() == OperationState::OperationFinished;

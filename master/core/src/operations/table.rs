@@ -149,7 +149,8 @@ impl Operations {
         frameworks: &mut Frameworks,
         operation: Operation,
     ) {
-        let (uuid, bytes) = (operation.uuid, memory_of(&operation.info));
+        let uuid = operation.uuid;
+        let bytes = memory_of(&operation.info);
         if let Some(agent) = agents.get_mut(&operation.agent) {
             let framework = operation.framework.as_ref().and_then(|id| frameworks.get(id));
             agent.operations_mut().insert(

@@ -78,7 +78,8 @@ impl Master {
             return;
         };
         self.statistics.operation_acknowledgements_valid += 1;
-        let (uuid, agent) = (operation.uuid, operation.agent.clone());
+        let uuid = operation.uuid;
+        let agent = operation.agent.clone();
         let acknowledged = operation.unacknowledged.take();
         let terminal = acknowledged.is_some_and(|status| is_terminal(status.state()));
         let after = if terminal { self.forget_operations(&[uuid]) } else { Position(0) };

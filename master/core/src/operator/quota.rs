@@ -61,7 +61,8 @@ impl Quotas {
     /// Checks that all quotas together stay within their size limits after an update. A size that
     /// already exceeds its limit is accepted as long as it does not grow.
     fn check_size_limits(&self, changed: &[QuotaConfig]) -> Result<(), Refusal> {
-        let (before, after) = (sizes(&self.after_update(&[])), sizes(&self.after_update(changed)));
+        let before = sizes(&self.after_update(&[]));
+        let after = sizes(&self.after_update(changed));
         let limits = [
             ("roles", QUOTAS_MAX),
             ("bytes", QUOTAS_BYTES_MAX),

@@ -58,7 +58,8 @@ impl Master {
         let Some(resources) = agent.take_ending(framework) else { return };
         self.agents.work_ended(id);
         self.allocator.recover(now, framework, id, &resources, None);
-        let (framework, agent) = (framework.clone(), id.clone());
+        let framework = framework.clone();
+        let agent = id.clone();
         self.output.view(ViewChange::OrphanTasksRemoved { framework, agent });
     }
 
@@ -125,7 +126,8 @@ fn orphan_view(
     agent: &AgentId,
     resources: &Resources,
 ) -> v1::Task {
-    let (state, reason) = (TaskState::TaskKilling, Some(Reason::FrameworkRemoved));
+    let state = TaskState::TaskKilling;
+    let reason = Some(Reason::FrameworkRemoved);
     let message = format!("Framework '{framework}' was removed");
     v1::Task {
         task_id: task.into(),

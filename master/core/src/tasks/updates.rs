@@ -113,7 +113,8 @@ impl Master {
         let id = TaskId::from(&status.task_id);
         let task = self.frameworks.task(framework, &id);
         let Some(task) = task else { return };
-        let (is_unacknowledged, state_changed) = (task.waits_for(&status), task.state != latest);
+        let is_unacknowledged = task.waits_for(&status);
+        let state_changed = task.state != latest;
         if state_changed {
             self.set_task_state(now, framework, &id, latest);
             self.view_task(framework, &id);

@@ -49,7 +49,8 @@ pub(super) fn register(
     let agent_info = Some(v1::AgentInfo { id, ..large_agent_info() });
     let register = Register { agent_info, ..Register::default() };
     let message = Box::new(AgentToMaster { message: Some(ToMaster::Register(Box::new(register))) });
-    let (link, principal) = (LinkId(link), Some(principal.into()));
+    let link = LinkId(link);
+    let principal = Some(principal.into());
     cluster.input(Input::AgentMessage { link, peer: None, principal, message });
     match cluster.take_messages(link).remove(0) {
         ToAgent::Registered(registered) => Ok(registered.agent_id),
@@ -207,7 +208,8 @@ fn limits_the_resource_names_of_a_principal() {
         let agent_info = Some(v1::AgentInfo { resources: resources(&text), ..large_agent_info() });
         let register = Box::new(Register { agent_info, ..Register::default() });
         let message = Box::new(AgentToMaster { message: Some(ToMaster::Register(register)) });
-        let (link, principal) = (LinkId(link), Some(principal.into()));
+        let link = LinkId(link);
+        let principal = Some(principal.into());
         cluster.input(Input::AgentMessage { link, peer: None, principal, message });
         matches!(cluster.take_messages(link).remove(0), ToAgent::Registered(_))
     };

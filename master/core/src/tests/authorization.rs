@@ -248,7 +248,8 @@ fn kill_and_teardown_require_teardown_permission() {
         [(None, true), (Some("ann"), true), (Some("ops"), false)].into_iter().enumerate()
     {
         let principal = principal.map(str::to_owned);
-        let (kill, teardown) = (RequestId(index as u64), RequestId(10 + index as u64));
+        let kill = RequestId(index as u64);
+        let teardown = RequestId(10 + index as u64);
         cluster.input(Input::KillTask {
             request: kill,
             principal: principal.clone(),
@@ -325,7 +326,8 @@ fn denied_teardown_names_owner_only_to_viewer() {
         "view_frameworks": [{"principals": {"values": ["viewer"]}, "users": {"type": "ANY"}}]}"#;
     cluster.input(Input::Acls(acls.parse::<Acls>().expect("valid").into()));
     for (principal, names_owner) in [("viewer", true), ("bob", false)] {
-        let (request, principal) = (RequestId(0), Some(principal.to_owned()));
+        let request = RequestId(0);
+        let principal = Some(principal.to_owned());
         cluster.input(Input::Teardown { request, principal, framework: (&id).into() });
         let refusal = cluster.replies.remove(&request).expect("answered").expect_err("denied");
         assert_eq!(refusal.http_code(), 403);
@@ -499,7 +501,8 @@ fn changing_the_labels_of_a_reservation_needs_permission_to_unreserve_it() {
         Resources::parse("cpus:1", "*").expect("resources").push_reservation(&reservation)
     };
     for (reserver, is_allowed) in [("ann", true), ("bob", false)] {
-        let (source, resources) = (labelled(reserver, "old"), labelled(reserver, "new"));
+        let source = labelled(reserver, "old");
+        let resources = labelled(reserver, "new");
         let operation = ResourceOperation::Reserve { source, resources };
         let result = may_apply_operation(&acls(), Some("ann"), &operation, &Resources::default());
         assert_eq!(result.is_ok(), is_allowed, "{reserver}");

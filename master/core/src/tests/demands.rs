@@ -197,8 +197,10 @@ impl World {
     /// Launches the first waiting task that fits, or declines the offer for an hour.
     fn answer(&mut self, index: usize, offer: &v1::Offer) {
         let scheduler = &mut self.schedulers[index];
-        let (stream, id) = (scheduler.stream, scheduler.id.clone());
-        let (agent, offer_ids) = (&offer.agent_id.value, vec![offer.id.clone()]);
+        let stream = scheduler.stream;
+        let id = scheduler.id.clone();
+        let agent = &offer.agent_id.value;
+        let offer_ids = vec![offer.id.clone()];
         let offered = Resources::from_proto(&offer.resources).unwrap().unallocated();
         let found = scheduler.waiting.iter().position(|(resources, demand)| {
             offered.contains(&parse(resources))

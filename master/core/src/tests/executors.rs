@@ -137,7 +137,8 @@ fn executor_resources_are_charged_once_and_released_on_exit() {
     assert_eq!(offer.executor_ids, [v1::ExecutorId { value: "e".to_owned() }]);
     let decline = call::Decline { offer_ids: vec![offer.id], ..call::Decline::default() };
     let kind = call::Type::Decline;
-    let (stream, id) = (world.stream, world.id.clone());
+    let stream = world.stream;
+    let id = world.id.clone();
     world.cluster.call(stream, &id, kind, |c| c.decline = Some(decline)).expect("ok");
     world.cluster.update(world.link, &id, "t", TaskState::TaskFinished, 1);
     world.cluster.update(world.link, &id, "u", TaskState::TaskFinished, 2);
@@ -374,7 +375,8 @@ fn launch_sends_raw_bytes_of_validated_task() {
     let task_infos = mezzo_proto::raw::task_infos(&call.encode_to_vec().into()).expect("a call");
     assert_eq!(task_infos.len(), 3);
     let call = Box::new(call);
-    let (request, stream) = (crate::RequestId(77), Some(world.stream));
+    let request = crate::RequestId(77);
+    let stream = Some(world.stream);
     world.cluster.input(crate::Input::Call { request, stream, call, task_infos });
     let sent = world.take_sent();
     let [ToAgent::RunTask(run)] = sent.as_slice() else { panic!("not one task: {sent:?}") };
@@ -394,7 +396,8 @@ fn forwards_executor_messages_and_shutdown() {
         executor_id: executor_id.clone(),
         data: b"hi".to_vec().into(),
     };
-    let (stream, id) = (world.stream, world.id.clone());
+    let stream = world.stream;
+    let id = world.id.clone();
     let kind = call::Type::Message;
     let result = world.cluster.call(stream, &id, kind, |c| c.message = Some(message));
     assert_eq!(result, Ok(Answer::Accepted));
@@ -434,7 +437,8 @@ fn does_not_forward_calls_that_could_overflow_the_agents_queue() {
     let mut world = World::new();
     let first = world.task("t", "cpus:1");
     world.launch(first);
-    let (stream, id) = (world.stream, world.id.clone());
+    let stream = world.stream;
+    let id = world.id.clone();
     let agent_id = v1::AgentId { value: world.agent.clone() };
     let message = call::Message {
         agent_id: agent_id.clone(),
@@ -458,7 +462,8 @@ fn reregistration_reconciles_executors() {
     let first = world.task("t", "cpus:1;mem:100");
     let sent = world.launch(first);
     let [ToAgent::RunTask(run)] = sent.as_slice() else { panic!("not one RunTask: {sent:?}") };
-    let (raw, position) = (run.task_info.clone(), run.position.expect("set"));
+    let raw = run.task_info.clone();
+    let position = run.position.expect("set");
     let mut info = executor("cpus:0.5;mem:64;disk:10");
     info.framework_id = Some(world.id.clone());
     let register = |world: &mut World, executors: Vec<AgentExecutor>| {
@@ -525,7 +530,8 @@ fn a_removed_framework_leaves_no_executor_behind() {
     world.cluster.update(world.link, &world.id, "t", TaskState::TaskFinished, 1);
     world.cluster.acknowledge(world.stream, &world.id, &world.agent, "t", 1);
     world.take_sent();
-    let (stream, id) = (world.stream, world.id.clone());
+    let stream = world.stream;
+    let id = world.id.clone();
     world.cluster.call(stream, &id, call::Type::Teardown, |_| {}).expect("ok");
     let messages = world.take_sent();
     assert!(
@@ -563,7 +569,8 @@ fn rejects_invalid_pods_with_specific_errors() {
     }
     let check = |edit: fn(&mut v1::ExecutorInfo, &mut v1::TaskInfo), expected: &str| {
         let mut world = World::new();
-        let (mut pod, mut member) = (pod(), task("a", &world.agent, "cpus:1"));
+        let mut pod = pod();
+        let mut member = task("a", &world.agent, "cpus:1");
         edit(&mut pod, &mut member);
         world.launch_group(pod, vec![member]);
         let status = world.cluster.take_statuses(world.stream).remove(0);

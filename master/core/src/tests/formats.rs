@@ -21,7 +21,8 @@ fn record_version(node_id: u64, release: &str, format: u32) -> OperatorCommand {
 }
 
 fn add_master(address: &str, release: &str, format: u32) -> OperatorCommand {
-    let (address, release) = (address.to_owned(), release.to_owned());
+    let address = address.to_owned();
+    let release = release.to_owned();
     OperatorCommand::AddMaster(MasterRecord { address, release, format, ..Default::default() })
 }
 

@@ -54,7 +54,8 @@ impl Fixture {
         let mut cluster = Cluster::new();
         let (link, agent) = cluster.agent(AGENT);
         let (stream, id) = cluster.framework(capable_framework());
-        let (offer, offers) = (v1::Offer::default(), Vec::new());
+        let offer = v1::Offer::default();
+        let offers = Vec::new();
         let mut fixture = Fixture { cluster, stream, id, link, agent, offer, offers };
         fixture.next_offer();
         fixture
@@ -710,7 +711,8 @@ fn limits_operations_per_accept_on_agent_with_many_volumes() {
     let mut fixture = Fixture::new();
     let mut total = super::cluster::resources("cpus:4;mem:1024;disk:100");
     total.extend((0..900).map(|number| volume(&number.to_string(), 1)));
-    let (last, agent) = (LaunchPosition { term: 1, sequence: 1 }, fixture.agent.clone());
+    let last = LaunchPosition { term: 1, sequence: 1 };
+    let agent = fixture.agent.clone();
     fixture.cluster.register_with(Some(&agent), AGENT, last, vec![], "boot-1", vec![], total);
     fixture.next_offer();
     let mut reserve_repeatedly = |times| {
@@ -719,7 +721,8 @@ fn limits_operations_per_accept_on_agent_with_many_volumes() {
             operations: vec![reserve("cpus:0.001"); times],
             ..call::Accept::default()
         };
-        let (stream, id) = (fixture.stream, fixture.id.clone());
+        let stream = fixture.stream;
+        let id = fixture.id.clone();
         fixture.cluster.call(stream, &id, call::Type::Accept, |call| call.accept = Some(accept))
     };
     let refused = reserve_repeatedly(40).unwrap_err();

@@ -501,10 +501,8 @@ pub(super) fn schedule(hostnames: &[&str], start: i64) -> OperatorCommand {
         start: v1::TimeInfo { nanoseconds: start },
         duration: Some(v1::DurationInfo { nanoseconds: 5 }),
     };
-    let windows = match machine_ids.is_empty() {
-        true => vec![],
-        false => vec![Window { machine_ids, unavailability }],
-    };
+    let windows =
+        if machine_ids.is_empty() { vec![] } else { vec![Window { machine_ids, unavailability }] };
     OperatorCommand::UpdateSchedule(Schedule { windows })
 }
 

@@ -72,7 +72,8 @@ impl Fixture {
     /// Lets a framework launch a task on each whole offer for `duration`. Returns the number of
     /// launches.
     fn run(&mut self, (stream, id): &(StreamId, v1::FrameworkId), duration: Duration) -> usize {
-        let (end, mut launches) = (self.cluster.now.plus(duration), 0);
+        let end = self.cluster.now.plus(duration);
+        let mut launches = 0;
         while !self.cluster.now.reached(end) {
             self.step();
             let events = self.cluster.take_events(*stream).into_iter();

@@ -127,7 +127,8 @@ fn register(
     };
     let register = Register { agent_info: Some(agent_info), ..Register::default() };
     let message = AgentToMaster { message: Some(ToMaster::Register(Box::new(register))) };
-    let (link, principal) = (LinkId(1_000_000 + link), principal.map(Into::into));
+    let link = LinkId(1_000_000 + link);
+    let principal = principal.map(Into::into);
     cluster.input(Input::AgentMessage { link, peer: None, principal, message: Box::new(message) });
     match cluster.take_messages(link).remove(0) {
         ToAgent::Registered(registered) => Ok(registered.agent_id),
@@ -257,7 +258,8 @@ fn rejects_registration_with_too_many_port_ranges() {
     };
     let register = Register { agent_info: Some(agent_info), tasks, ..Register::default() };
     let message = AgentToMaster { message: Some(ToMaster::Register(Box::new(register))) };
-    let (link, message) = (LinkId(1000), Box::new(message));
+    let link = LinkId(1000);
+    let message = Box::new(message);
     cluster.input(Input::AgentMessage { link, peer: None, principal: None, message });
     let answer = cluster.take_messages(link).remove(0);
     assert!(

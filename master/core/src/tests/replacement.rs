@@ -31,7 +31,8 @@ use Fact::*;
 fn register(cluster: &mut Cluster, link: u64, host: u8, principal: &str, register: Register) {
     let peer = Some(IpAddr::from([10, 0, 0, host]));
     let message = Some(agent_to_master::Message::Register(Box::new(register)));
-    let (principal, message) = (Some(principal.into()), Box::new(AgentToMaster { message }));
+    let principal = Some(principal.into());
+    let message = Box::new(AgentToMaster { message });
     cluster.input(Input::AgentMessage { link: LinkId(link), peer, principal, message });
 }
 

@@ -141,7 +141,8 @@ fn any_message_resets_ping_timeout() {
     let mut fixture = fixture(true, |_| {});
     for round in 2..20 {
         fixture.cluster.advance(secs(14));
-        let (link, id) = (fixture.link, fixture.id.clone());
+        let link = fixture.link;
+        let id = fixture.id.clone();
         fixture.cluster.update(link, &id, "t", TaskState::TaskRunning, round);
     }
     assert!(fixture.cluster.closed_links.is_empty());
@@ -188,7 +189,8 @@ fn only_agent_reports_task_that_ended_while_unreachable() {
     fixture.cluster.advance(secs(600));
     fixture.cluster.take_events(fixture.stream);
     assert!(fixture.reregister(TaskState::TaskFinished).is_empty());
-    let (link, id) = (fixture.link, fixture.id.clone());
+    let link = fixture.link;
+    let id = fixture.id.clone();
     fixture.cluster.update(link, &id, "t", TaskState::TaskFinished, 2);
     let statuses = fixture.cluster.take_statuses(fixture.stream);
     assert_eq!(statuses[0].state(), TaskState::TaskFinished);
@@ -201,7 +203,8 @@ fn only_agent_reports_task_that_ended_while_unreachable() {
 #[test]
 fn terminal_state_survives_loss_of_agent() {
     let mut fixture = fixture(true, |_| {});
-    let (link, id) = (fixture.link, fixture.id.clone());
+    let link = fixture.link;
+    let id = fixture.id.clone();
     fixture.cluster.update(link, &id, "t", TaskState::TaskFinished, 2);
     fixture.break_link();
     fixture.cluster.advance(secs(600));
@@ -291,7 +294,8 @@ fn late_pong_cancels_queued_removal() {
 #[test]
 fn agents_get_reregister_timeout_after_failover() {
     let fixture = fixture(true, |_| {});
-    let (agent, id) = (fixture.agent.clone(), fixture.id.clone());
+    let agent = fixture.agent.clone();
+    let id = fixture.id.clone();
     let mut cluster = fixture.cluster.fail_over();
     let info = v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) };
     let (stream, _) = cluster.framework(info);

@@ -168,10 +168,8 @@ fn check_command(field: &str, command: &v1::CommandInfo) -> Result<(), Refusal> 
         ));
     }
     if command.value.as_deref().is_none_or(str::is_empty) {
-        let expected = match command.shell() {
-            true => "the shell command to run",
-            false => "the path of the program",
-        };
+        let expected =
+            if command.shell() { "the shell command to run" } else { "the path of the program" };
         return Err(invalid!("{field} has no 'value': set it to {expected}"));
     }
     let texts = command.value.iter().chain(&command.arguments);
@@ -270,7 +268,8 @@ mod tests {
     fn lifecycle_is_validated_like_other_checks() {
         let error = |health_checks| {
             let lifecycle = v1::task_info::Lifecycle { health_checks, ..Default::default() };
-            let (command, lifecycle) = (Some(Default::default()), Some(Box::new(lifecycle)));
+            let command = Some(Default::default());
+            let lifecycle = Some(Box::new(lifecycle));
             of_task(&v1::TaskInfo { command, lifecycle, ..Default::default() }).unwrap_err().message
         };
         assert!(error(vec![Default::default()]).starts_with("lifecycle.health_checks[0] has no"));

@@ -120,9 +120,10 @@ pub(crate) fn task_group(
             ));
         }
         let context = Context { remaining: &remaining, id_taken: id_taken(id), ..*context };
-        let resources = match is_pod(executor) {
-            true => task::in_pod(info, &context)?,
-            false => task::for_executor(info, &context)?,
+        let resources = if is_pod(executor) {
+            task::in_pod(info, &context)?
+        } else {
+            task::for_executor(info, &context)?
         };
         remaining = subtract(&remaining, &resources, || format!("task '{id}' asks for"))?;
         task_resources.push(resources);

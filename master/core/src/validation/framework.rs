@@ -55,7 +55,8 @@ fn check_copies_size(info: &v1::FrameworkInfo, existing: &Framework) -> Result<(
     if info == existing.info() {
         return Ok(());
     }
-    let (bytes, agents) = (memory_of(info), existing.agents().len());
+    let bytes = memory_of(info);
+    let agents = existing.agents().len();
     if bytes * agents <= COPIES_BYTES_MAX {
         return Ok(());
     }
@@ -132,7 +133,8 @@ pub(crate) fn roles_subset(
     listed: &[String],
     roles: &BTreeSet<String>,
 ) -> Result<(), Refusal> {
-    let (count, limit) = (listed.len(), crate::size::LISTED_ROLES_MAX);
+    let count = listed.len();
+    let limit = crate::size::LISTED_ROLES_MAX;
     if count > limit {
         return Err(invalid!("{field} has {count} entries: it may have at most {limit}"));
     }

@@ -216,7 +216,8 @@ pub(super) fn check_range_count(
     wanted: &Resources,
     remaining: &Resources,
 ) -> Result<(), Refusal> {
-    let (requested, before) = (count_ranges(wanted), count_ranges(remaining));
+    let requested = count_ranges(wanted);
+    let before = count_ranges(remaining);
     if requested == 0 || before + requested <= RANGES_MAX {
         return Ok(());
     }

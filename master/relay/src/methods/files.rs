@@ -67,8 +67,8 @@ pub(super) async fn read(
 ) -> Result<impl Stream<Item = Reply<FileChunk>>, RelayError> {
     let ReadFile { file: FileRef { task, path }, offset, length, follow, with_rotated } = params;
     let mut agent = OperatorClient::new(client.agent(&client.locate(&task)?.agent_id));
-    let (framework_id, task_id) =
-        (Some(FrameworkId { value: task.framework_id }), Some(TaskId { value: task.task_id }));
+    let framework_id = Some(FrameworkId { value: task.framework_id });
+    let task_id = Some(TaskId { value: task.task_id });
     let request = ReadFileRequest { framework_id, task_id, path, offset, follow, with_rotated };
     let chunks = agent.read_file(request).await?.into_inner();
     // An empty chunk tells the page that the file is open, even if the task is silent.

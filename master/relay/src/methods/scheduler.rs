@@ -116,7 +116,8 @@ async fn subscribe(
 /// Reads a body. An empty body becomes `null`, and plain text becomes a `message`.
 async fn read_json(client: &Client, response: Response) -> Reply<Value> {
     let mut chunks = Body::new(Limited::new(response.into_body(), BYTES_MAX)).into_data_stream();
-    let (mut body, mut _memory) = (Vec::new(), None);
+    let mut body = Vec::new();
+    let mut _memory = None;
     let deadline = Instant::now() + SILENCE_MAX;
     while let Some(chunk) =
         timeout_at(deadline, chunks.next()).await.map_err(RelayError::unreadable)?

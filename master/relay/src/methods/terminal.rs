@@ -95,7 +95,8 @@ pub(super) async fn open(
         .map(|message| SessionRequest { message: Some(message) });
     let responses = agent.connect(messages).await?.into_inner();
 
-    let (id, table) = (Uuid::new_v4().to_string(), client.relay.terminals);
+    let id = Uuid::new_v4().to_string();
+    let table = client.relay.terminals;
     let controls = Arc::new(Controls { requests, resumed: Notify::new() });
     table.0.lock().insert(id.clone(), Arc::clone(&controls));
     let terminal = Terminal { id, table, controls, responses, undrawn_bytes: 0 };

@@ -607,7 +607,8 @@ fn input_of(kind: master::call::Type, call: master::Call, request: RequestId) ->
         }
         _ => match api::operation_of(call.clone()) {
             Ok((agent, operation)) => {
-                let (agent, operation) = (AgentId::from(&agent), Box::new(operation));
+                let agent = AgentId::from(&agent);
+                let operation = Box::new(operation);
                 Input::Operate { request, agent, operation, principal: None }
             }
             Err(_) => Input::Command {

@@ -46,8 +46,8 @@ pub(super) fn repair_registry(
     let mut placements_lost = drop_invalid(placements, PLACEMENTS, report);
     // Drop the tasks whose agent or framework is missing or removed. The master would ignore their
     // records and never delete them.
-    let (agents_left, frameworks_left) =
-        (non_gone_agent_ids(agents), active_framework_ids(frameworks));
+    let agents_left = non_gone_agent_ids(agents);
+    let frameworks_left = active_framework_ids(frameworks);
     placements.retain(|key, value| {
         let is_valid = Placement::decode(value.as_slice()).is_ok_and(|placement| {
             agents_left.contains(placement.agent_id.as_bytes())

@@ -55,7 +55,8 @@ impl State {
             let current = self.frameworks.iter().map(|entry| entry.completed_bytes).enumerate();
             let completed = self.completed.iter().map(|entry| entry.completed_bytes).enumerate();
             let by_size = |(_, bytes): &(usize, usize)| *bytes;
-            let (current, completed) = (current.max_by_key(by_size), completed.max_by_key(by_size));
+            let current = current.max_by_key(by_size);
+            let completed = completed.max_by_key(by_size);
             let is_completed = completed.map(|(_, bytes)| bytes) > current.map(|(_, bytes)| bytes);
             let entry = match (is_completed, current, completed) {
                 (true, _, Some((position, _))) => self.completed.get_mut(position),

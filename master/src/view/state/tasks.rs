@@ -98,7 +98,8 @@ impl State {
     ) {
         let Some(old) = self.task(framework.as_str(), id.as_str()) else { return };
         let new = TaskEntry::new(v1::Task { resources, limits, ..old.decode() }, None);
-        let (state, agent) = (old.state(), AgentId::from(old.agent_id()));
+        let state = old.state();
+        let agent = AgentId::from(old.agent_id());
         let changes = [(old.resources(), Direction::Subtract), (new.resources(), Direction::Add)];
         self.change_task(TaskChange { framework, id, state, status: None }, |_| new);
         if !holds_resources(state) {
@@ -122,11 +123,13 @@ impl State {
         let Some(entry) = self.frameworks.get_mut(index.position).map(Arc::make_mut) else {
             return;
         };
-        let (old_state, old_position) = (task_index.state, task_index.position);
+        let old_state = task_index.state;
+        let old_position = task_index.position;
         let was_unreachable = task_index.is_unreachable();
-        let (from, to) = match was_unreachable {
-            true => (&mut entry.unreachable, &mut entry.tasks),
-            false => (&mut entry.tasks, &mut entry.unreachable),
+        let (from, to) = if was_unreachable {
+            (&mut entry.unreachable, &mut entry.tasks)
+        } else {
+            (&mut entry.tasks, &mut entry.unreachable)
         };
         let Some(old) = from.get(old_position) else { return };
         let facts = &entry.facts;
@@ -269,6 +272,7 @@ fn task_updated_event(
             ..v1::TaskStatus::default()
         })
     });
-    let (framework, user) = (Arc::clone(framework), task.user().map(Into::into));
+    let framework = Arc::clone(framework);
+    let user = task.user().map(Into::into);
     Some(EventData::TaskUpdated { framework, user, role: task.role().into(), status, state })
 }

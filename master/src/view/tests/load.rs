@@ -76,7 +76,8 @@ fn reads_are_consistent_and_do_not_block_writer() {
         times
     });
     let median = |times: &[Duration]| times[times.len() / 2];
-    let (without_readers, with_readers) = (median(&without_readers), median(&with_readers));
+    let without_readers = median(&without_readers);
+    let with_readers = median(&with_readers);
     println!(
         "a change takes {without_readers:?} alone and {with_readers:?} beside readers (median)"
     );

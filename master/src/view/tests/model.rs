@@ -128,8 +128,9 @@ fn apply(view: &View, model: &mut Model, action: &Action) {
             view.apply(ViewChange::AgentRemoved(AGENTS[*index].into()));
         }
         Action::Task(framework, id, agent, state) => {
-            let (framework, agent, state) =
-                (FRAMEWORKS[*framework], AGENTS[*agent], STATES[*state]);
+            let framework = FRAMEWORKS[*framework];
+            let agent = AGENTS[*agent];
+            let state = STATES[*state];
             let id = format!("t{id}");
             let full_task = task(framework, &id, agent, state);
             let existing = model.tasks.get(&(framework.to_owned(), id.clone()));
@@ -159,7 +160,8 @@ fn apply(view: &View, model: &mut Model, action: &Action) {
             }
         }
         Action::TaskGone(framework, id) => {
-            let (framework, id) = (FRAMEWORKS[*framework], format!("t{id}"));
+            let framework = FRAMEWORKS[*framework];
+            let id = format!("t{id}");
             view.apply(ViewChange::TaskCompleted(
                 FrameworkId::from(framework),
                 TaskId::from(id.as_str()),
@@ -167,7 +169,9 @@ fn apply(view: &View, model: &mut Model, action: &Action) {
             model.complete(framework, &id);
         }
         Action::Offer(id, framework, agent) => {
-            let (id, framework, agent) = (format!("o{id}"), FRAMEWORKS[*framework], AGENTS[*agent]);
+            let id = format!("o{id}");
+            let framework = FRAMEWORKS[*framework];
+            let agent = AGENTS[*agent];
             view.apply(ViewChange::Offer(new_offer(offer(&id, framework, agent))));
             model.offers.remove(&id);
             if model.frameworks.contains(framework) {
@@ -180,7 +184,9 @@ fn apply(view: &View, model: &mut Model, action: &Action) {
             model.offers.remove(&id);
         }
         Action::Executor(framework, id, agent) => {
-            let (framework, agent, id) = (FRAMEWORKS[*framework], AGENTS[*agent], format!("e{id}"));
+            let framework = FRAMEWORKS[*framework];
+            let agent = AGENTS[*agent];
+            let id = format!("e{id}");
             let info = v1::ExecutorInfo {
                 executor_id: v1::ExecutorId { value: id.clone() },
                 resources: own_resources(framework),
@@ -196,7 +202,9 @@ fn apply(view: &View, model: &mut Model, action: &Action) {
             }
         }
         Action::ExecutorGone(framework, id, agent) => {
-            let (framework, agent, id) = (FRAMEWORKS[*framework], AGENTS[*agent], format!("e{id}"));
+            let framework = FRAMEWORKS[*framework];
+            let agent = AGENTS[*agent];
+            let id = format!("e{id}");
             view.apply(ViewChange::ExecutorRemoved {
                 framework: framework.into(),
                 agent: agent.into(),

@@ -31,7 +31,8 @@ fn page(
 
 /// Reads a list in pages of one object. Returns the merged pages and their number.
 pub(super) fn merged_pages(view: &View, caller: &Caller, kind: call::Type) -> (Response, usize) {
-    let (mut merged, mut token) = (Response::default(), String::new());
+    let mut merged = Response::default();
+    let mut token = String::new();
     for count in 1..100 {
         let (response, next) = page(view, caller, kind, 1, &token);
         merged.merge(response.encode_to_vec().as_slice()).expect("a response");

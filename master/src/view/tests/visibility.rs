@@ -59,12 +59,14 @@ fn text(answer: crate::view::ChunkedBody) -> String {
 #[test]
 fn responses_omit_hidden_objects() {
     let view = view();
-    let (ann, ops) = (caller_with_acls("ann", ACLS), caller_with_acls("ops", ACLS));
+    let ann = caller_with_acls("ann", ACLS);
+    let ops = caller_with_acls("ops", ACLS);
     for read in [Read::State, Read::Tasks, Read::Frameworks, Read::Agents, Read::Roles] {
         let response_for = |caller: &Caller| {
             text(view.snapshot_with_roles().seen_by(caller).response(read, Encoding::Json))
         };
-        let (filtered, unfiltered) = (response_for(&ann), response_for(&ops));
+        let filtered = response_for(&ann);
+        let unfiltered = response_for(&ops);
         assert!(
             !filtered.contains("bob") && !filtered.contains("task-root"),
             "{read:?} {filtered}"
@@ -160,7 +162,8 @@ pub(super) fn add_shared_framework(view: &View) {
 
 #[tokio::test]
 async fn developer_sees_only_own_role_of_shared_framework() {
-    let (view, ann) = (View::default(), developer());
+    let view = View::default();
+    let ann = developer();
     let mut watch = view.watch(&ann, Encoding::Json);
     watch.subscribed();
     add_shared_framework(&view);

@@ -75,7 +75,8 @@ fn results_and_counts_omit_hidden_objects() {
         let hidden = v1::Task { user: Some("bob".into()), ..task("ann", "run-by-bob", "a", state) };
         view.apply(ViewChange::Task(hidden));
     }
-    let (source, ann) = (source(&view), caller_with_acls("ann", visibility::ACLS));
+    let source = source(&view);
+    let ann = caller_with_acls("ann", visibility::ACLS);
     let tables = ["tasks", "frameworks", "roles", "volumes", "offers"];
     let others = [
         ("overview", json!({})),
@@ -116,7 +117,8 @@ fn results_and_counts_omit_hidden_objects() {
 fn developer_sees_only_own_role_of_shared_framework() {
     let view = View::default();
     visibility::add_shared_framework(&view);
-    let (source, ann) = (source(&view), visibility::developer());
+    let source = source(&view);
+    let ann = visibility::developer();
     for (method, params) in
         [("window", window("tasks")), ("window", window("offers")), ("overview", json!({}))]
     {

@@ -102,7 +102,8 @@ fn select<'a>(
 }
 
 fn of_addresses(name: &Name) -> Option<Instance> {
-    let (addresses, ports) = (name.addresses.clone(), name.ports.clone());
+    let addresses = name.addresses.clone();
+    let ports = name.ports.clone();
     (!addresses.is_empty()).then(|| Instance { addresses, ports, ..Instance::default() })
 }
 

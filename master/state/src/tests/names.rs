@@ -63,7 +63,8 @@ impl Masters {
         networks: &[NetworkInfo],
         change: impl Fn(&str, &mut TaskLocation),
     ) -> Vec<Instance> {
-        let (agent, resources) = (AgentId::from("home"), Resources::default());
+        let agent = AgentId::from("home");
+        let resources = Resources::default();
         let location = TaskLocation {
             state: TaskState::TaskRunning,
             doubted_state: None,

@@ -107,7 +107,8 @@ fn numbered_write_is_applied_once_across_failover() {
 
 #[test]
 fn full_store_still_grants_lease_and_deletes_keys() {
-    let (mut masters, value) = (Masters::new(), Bytes::from(vec![0; 4 << 20]));
+    let mut masters = Masters::new();
+    let value = Bytes::from(vec![0; 4 << 20]);
     let large =
         |key: usize| write([Change { value: Some(value.clone()), ..put(&key.to_string(), None) }]);
     let fill = |principal| {

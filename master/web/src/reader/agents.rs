@@ -109,7 +109,8 @@ fn attributes(agent: &dyn Agent) -> Attributes {
 }
 
 fn row(reader: &Reader<'_>, agent: &dyn Agent) -> AgentRow {
-    let (info, attributes) = (agent.info(), attributes(agent));
+    let info = agent.info();
+    let attributes = attributes(agent);
     let attributes = attributes
         .iter()
         .map(|attribute| (attribute.name.to_string(), attribute.value.to_string()));

@@ -81,7 +81,8 @@ fn cell(
     agents: &[Arc<dyn Agent>],
     tasks: &mut HashMap<String, Vec<MapTask>>,
 ) -> MapCell {
-    let (first, totals) = (&agents[0], reader.totals_of(agents));
+    let first = &agents[0];
+    let totals = reader.totals_of(agents);
     MapCell {
         agents: agents.len(),
         inactive: agents.iter().filter(|agent| agent.state() != AgentState::Active).count(),

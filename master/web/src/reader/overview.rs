@@ -56,7 +56,8 @@ pub(super) fn read<'a>(reader: &Reader<'_>, events: &'a Events) -> Overview<'a> 
     for agent in &all_agents {
         *agents.entry(agent.state()).or_default() += 1;
     }
-    let (totals, tasks) = (reader.totals(), reader.task_count());
+    let totals = reader.totals();
+    let tasks = reader.task_count();
     let events = events.seen_by(reader.viewer);
     let mut problems = master_problems((reader.source.masters)());
     problems.extend(agent_problems(&agents));

@@ -108,7 +108,8 @@ fn sort_key<'a>(
 }
 
 fn row(reader: &Reader<'_>, (framework, task): Found<'_>) -> TaskRow {
-    let (resources, status) = (task.resources(), task.last_status().unwrap_or_default());
+    let resources = task.resources();
+    let status = task.last_status().unwrap_or_default();
     TaskRow {
         key: format!("{}/{}", framework.id(), task.id()),
         framework_id: framework.id().to_owned(),

@@ -38,9 +38,10 @@ impl Settings {
             framework: with_defaults(java::message(env, framework)?),
             master: java::string(env, master)?,
             suppressed_roles,
-            acknowledgement: match acknowledges_implicitly(env, driver)? {
-                true => Acknowledgement::Automatic,
-                false => Acknowledgement::Manual,
+            acknowledgement: if acknowledges_implicitly(env, driver)? {
+                Acknowledgement::Automatic
+            } else {
+                Acknowledgement::Manual
             },
             credential: java::optional(env, credential)?,
         })

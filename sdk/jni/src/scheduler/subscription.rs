@@ -37,9 +37,10 @@ pub(super) struct Subscription {
 impl Subscription {
     pub(super) async fn open(settings: Settings, sender: Arc<Sender>) -> Result<Self> {
         let mut capabilities = settings.framework.capabilities.iter();
-        let dropped_state = match capabilities.any(|known| known.r#type() == PartitionAware) {
-            true => TaskState::TaskDropped,
-            false => TaskState::TaskLost,
+        let dropped_state = if capabilities.any(|known| known.r#type() == PartitionAware) {
+            TaskState::TaskDropped
+        } else {
+            TaskState::TaskLost
         };
         let scheduler = settings.into_scheduler()?.start_timeout(WARNING_INTERVAL);
         let (calls, events) = loop {
@@ -64,9 +65,10 @@ impl Subscription {
         Some(match event {
             Event::Subscribed { framework_id, master } => {
                 self.sender.set_connection(Some(self.calls.clone()));
-                let callback = match std::mem::replace(&mut self.is_registered, true) {
-                    false => Callback::new("registered").message("FrameworkID", &framework_id),
-                    true => Callback::new("reregistered"),
+                let callback = if std::mem::replace(&mut self.is_registered, true) {
+                    Callback::new("reregistered")
+                } else {
+                    Callback::new("registered").message("FrameworkID", &framework_id)
                 };
                 callback.message("MasterInfo", &master.unwrap_or_default())
             }

@@ -40,7 +40,8 @@ impl LeaderConnection {
         }
         let (sender, successor) = watch::channel(None);
         *current = Some(TermWatch { term: term.clone(), successor });
-        let (detector, leader) = (detector.clone(), self.target.address.clone());
+        let detector = detector.clone();
+        let leader = self.target.address.clone();
         tokio::spawn(async move {
             tokio::select! {
                 successor = detector.wait_for_successor(&leader, &term) => {

@@ -85,9 +85,10 @@ impl Executor for Service {
 
 async fn post(State(service): State<Service>, headers: HeaderMap, body: Bytes) -> HttpResponse {
     let json = headers["content-type"] == "application/json";
-    let call: Call = match json {
-        true => json::from_slice(&body).expect("JSON"),
-        false => Call::decode(body).expect("protobuf"),
+    let call: Call = if json {
+        json::from_slice(&body).expect("JSON")
+    } else {
+        Call::decode(body).expect("protobuf")
     };
     let sequence = service.sequence.fetch_add(1, Ordering::SeqCst);
     if call.r#type != Some(call::Type::Subscribe as i32) {
@@ -109,9 +110,12 @@ async fn post(State(service): State<Service>, headers: HeaderMap, body: Bytes) -
     if code != 200 {
         return (StatusCode::from_u16(code).expect("a code"), message).into_response();
     }
-    let encode = move |event: Event| match json {
-        true => recordio::encode(&json::to_vec(&event)),
-        false => recordio::encode(&event.encode_to_vec()),
+    let encode = move |event: Event| {
+        if json {
+            recordio::encode(&json::to_vec(&event))
+        } else {
+            recordio::encode(&event.encode_to_vec())
+        }
     };
     let body = ReceiverStream::new(stream_of_records)
         .map(move |event| Ok::<_, std::convert::Infallible>(encode(event)));

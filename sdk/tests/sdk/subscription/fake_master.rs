@@ -90,9 +90,10 @@ impl Scheduler for Service {
 async fn post(State(service): State<Service>, headers: HeaderMap, body: Bytes) -> HttpResponse {
     let json = headers["content-type"] == "application/json";
     assert_eq!(headers["accept"], headers["content-type"]);
-    let call: Call = match json {
-        true => json::from_slice(&body).expect("JSON"),
-        false => Call::decode(body).expect("protobuf"),
+    let call: Call = if json {
+        json::from_slice(&body).expect("JSON")
+    } else {
+        Call::decode(body).expect("protobuf")
     };
     if call.r#type != Some(call::Type::Subscribe as i32) {
         let id = headers["mesos-stream-id"].to_str().expect("text").to_owned();
@@ -123,9 +124,12 @@ async fn post(State(service): State<Service>, headers: HeaderMap, body: Bytes) -
         streams.insert(id.clone(), stream);
         id
     };
-    let encode = move |event: Event| match json {
-        true => recordio::encode(&json::to_vec(&event)),
-        false => recordio::encode(&event.encode_to_vec()),
+    let encode = move |event: Event| {
+        if json {
+            recordio::encode(&json::to_vec(&event))
+        } else {
+            recordio::encode(&event.encode_to_vec())
+        }
     };
     let body = ReceiverStream::new(stream_of_records)
         .map(move |event| Ok::<_, std::convert::Infallible>(encode(event)));

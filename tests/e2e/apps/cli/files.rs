@@ -7,7 +7,8 @@ use crate::images::assert_failed;
 
 #[test]
 fn export_of_all_groups_is_applied_unchanged() {
-    let (source, target) = (Fixture::start(), Fixture::start());
+    let source = Fixture::start();
+    let target = Fixture::start();
     // The first service port that Marathon assigns.
     let web = with(sleeper("web", 2), json!({ "ports": [10_000] }));
     let front = json!({ "id": "front", "dependencies": ["../db"], "apps": [web] });

@@ -12,8 +12,8 @@ use crate::images::assert_failed;
 #[test]
 fn instance_is_routed_while_ready_and_all_health_checks_pass() {
     let fixture = Fixture::start();
-    let (page, alive) =
-        (fixture.scratch_file("index.html", "hi"), fixture.scratch_file("alive", ""));
+    let page = fixture.scratch_file("index.html", "hi");
+    let alive = fixture.scratch_file("alive", "");
     let check = |protocol, path| json!({ "protocol": protocol, "path": path, "intervalSeconds": 1, "maxConsecutiveFailures": 0 });
     let fields = json!({
         "cmd": format!("exec busybox httpd -f -p $PORT_DEFAULT -h $(dirname {page})"),

@@ -95,7 +95,8 @@ async fn grpc_validates_calls_and_preserves_unknown_fields() {
     let first = RawRequest { seq: 1, call: subscribe().encode_to_vec() };
     let (calls, mut responses) =
         connect(cluster.address(), first).await.expect("the framework should subscribe");
-    let (mut framework_id, mut offer) = (None, None);
+    let mut framework_id = None;
+    let mut offer = None;
     while offer.is_none() {
         let response = responses
             .message()
@@ -111,10 +112,8 @@ async fn grpc_validates_calls_and_preserves_unknown_fields() {
             _ => {}
         }
     }
-    let (framework_id, offer) = (
-        framework_id.expect("SUBSCRIBED should have a framework id"),
-        offer.expect("an offer should arrive"),
-    );
+    let framework_id = framework_id.expect("SUBSCRIBED should have a framework id");
+    let offer = offer.expect("an offer should arrive");
 
     // A KILL without a task id gets an error, and the stream stays open.
     let kill = [field(1, &framework_id.encode_to_vec()), vec![0x10, 5], field(6, b"")].concat();
@@ -237,7 +236,8 @@ async fn garbage_on_grpc_stream_closes_only_that_stream() {
 #[tokio::test]
 async fn rejects_large_requests_that_hold_only_names() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
-    let (channel, name) = (channel(cluster.address()).await, "n".repeat(8192));
+    let channel = channel(cluster.address()).await;
+    let name = "n".repeat(8192);
     let task_id = Some(v1::TaskId { value: name.clone() });
     let kill = KillTaskRequest { task_id, ..KillTaskRequest::default() };
     let explain = ExplainRequest { subject: Some(explain_request::Subject::Role(name.clone())) };

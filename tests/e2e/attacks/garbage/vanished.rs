@@ -77,7 +77,8 @@ fn vanished_clients_time_out_and_can_reconnect() {
         let baseline = Baseline::of(&cluster);
         drop(probe);
 
-        let (master, agent) = (cluster.address(), cluster.agent_address());
+        let master = cluster.address();
+        let agent = cluster.agent_address();
         let (stream, id) = wire.far.run(|| subscribe(master, None));
         // Open two connections to the agent: one in the middle of a download, the other idle
         // between requests.
@@ -130,7 +131,8 @@ fn master_and_agent_detect_vanished_peer() {
         wire.far.run(|| cluster.start_agent()).expect("the agent should start");
         let mut probe = Probe::connect(&cluster).await;
         let file = cluster.directory().join("waits");
-        let (pid_file, go_file) = (file.with_extension("pid"), file.with_extension("go"));
+        let pid_file = file.with_extension("pid");
+        let go_file = file.with_extension("go");
         let script = format!(
             "echo $$ > {}; while [ ! -e {} ]; do sleep 0.05; done; exit 5",
             pid_file.display(),

@@ -39,7 +39,8 @@ fn power_loss_of_agents_fails_no_page_and_loses_no_order() -> Result<()> {
 #[test]
 fn power_loss_of_leader_fails_no_page_and_no_order() -> Result<()> {
     run_step(|shop| {
-        let (database, web) = (shop.task_ids("db")?, shop.task_ids("web")?);
+        let database = shop.task_ids("db")?;
+        let web = shop.task_ids("web")?;
         let mut routers = shop.machines.routers();
         let leader = shop.machines.laptop.leading_master()?;
         let lost_router = shop.machines.master(leader)?.https_address();

@@ -9,7 +9,8 @@ use crate::shop::run_step;
 #[test]
 fn restart_of_every_daemon_fails_no_page_and_no_order() -> Result<()> {
     run_step(|shop| {
-        let (database, web) = (shop.task_ids("db")?, shop.task_ids("web")?);
+        let database = shop.task_ids("db")?;
+        let web = shop.task_ids("web")?;
         let mark = shop.customers.wait_until_served()?;
         let visitors = shop.start_visitors(shop.machines.routers())?;
         let check_recovered = || {

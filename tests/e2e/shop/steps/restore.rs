@@ -10,7 +10,8 @@ fn restore_of_an_old_backup_kills_no_task() -> Result<()> {
     run_step(|shop| {
         let backup = shop.machines.back_up_masters()?;
         shop.run("app restart web --wait")?;
-        let (database, web) = (shop.task_ids("db")?, shop.task_ids("web")?);
+        let database = shop.task_ids("db")?;
+        let web = shop.task_ids("web")?;
 
         // The routers run on the masters' machines, so orders fail until the restore.
         shop.machines.lose_masters()?;

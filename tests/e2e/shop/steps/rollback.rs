@@ -22,7 +22,8 @@ fn broken_update_is_rolled_back_without_a_failed_order() -> Result<()> {
         let first_release = shop.json("app show orders --definition")?;
         shop.run("app update orders -e RELEASE=2 --wait")?;
         let working = shop.json("app show orders --definition")?;
-        let (database, orders) = (shop.task_ids("db")?, shop.task_ids("orders")?);
+        let database = shop.task_ids("db")?;
+        let orders = shop.task_ids("orders")?;
         let check_unchanged = || {
             let definition = shop.json("app show orders --definition")?;
             ensure!(definition == working, "{definition:#} differs from {working:#}");

@@ -77,7 +77,8 @@ pub(super) fn plain_app(rng: &mut Rng, role: &str, cpus: f64, instances: u64) ->
 
 fn random_app(rng: &mut Rng, hosts: u64) -> Value {
     let role = pick(rng, &[GUARANTEED[0], GUARANTEED[0], GUARANTEED[1], BATCH, GUEST]);
-    let (cpus, instances) = (pick(rng, &CPUS), rng.between(1, 3));
+    let cpus = pick(rng, &CPUS);
+    let instances = rng.between(1, 3);
     let mut app = plain_app(rng, role, cpus, instances);
     match rng.below(10) {
         0 => app["constraints"] = json!([["hostname", "UNIQUE"]]),

@@ -22,7 +22,8 @@ impl Framework {
     }
 
     fn random_size(&mut self) -> Vec<v1::Resource> {
-        let (cpus, mem) = (self.rng.between(1, 15) as f64 / 10.0, self.rng.between(32, 400));
+        let cpus = self.rng.between(1, 15) as f64 / 10.0;
+        let mem = self.rng.between(32, 400);
         Resources::parse(&format!("cpus:{cpus};mem:{mem}"), "*").unwrap_or_default().to_proto()
     }
 

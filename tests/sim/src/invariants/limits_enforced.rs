@@ -118,7 +118,8 @@ impl Invariant for LimitsEnforced {
                     self.running.get(agent).is_some_and(|containers| containers.contains_key(&id))
                 });
                 if running {
-                    let (task, state) = (&status.task_id.value, status.state().as_str_name());
+                    let task = &status.task_id.value;
+                    let state = status.state().as_str_name();
                     return Err(format!("task {task} is reported {state} while it runs"));
                 }
             }

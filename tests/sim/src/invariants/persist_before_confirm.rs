@@ -211,9 +211,10 @@ impl Invariant for PersistBeforeConfirm {
                 // with the agent's store. The agent may have queued the message and then deleted
                 // its id from the store, so the two may differ.
                 let is_register = matches!(message, ToMaster::Register(_));
-                match is_register && self.leaving.contains(agent) {
-                    true => Ok(()),
-                    false => check_sent_to_master(message, written, &self.persisted_uuids),
+                if is_register && self.leaving.contains(agent) {
+                    Ok(())
+                } else {
+                    check_sent_to_master(message, written, &self.persisted_uuids)
                 }
             }
             Fact::AgentLeaves { agent } => {
@@ -222,9 +223,10 @@ impl Invariant for PersistBeforeConfirm {
             }
             Fact::LaunchesContainer { agent, spec, written, flushed } => {
                 let key = key_of(spec);
-                let recorded_container = match spec.is_pod() {
-                    true => written.executors.get(&key).map(|record| record.container_id.as_str()),
-                    false => written.tasks.get(&key).map(|record| record.container_id.as_str()),
+                let recorded_container = if spec.is_pod() {
+                    written.executors.get(&key).map(|record| record.container_id.as_str())
+                } else {
+                    written.tasks.get(&key).map(|record| record.container_id.as_str())
                 };
                 let container = spec.container_id.as_str();
                 if recorded_container != Some(container)

@@ -129,8 +129,8 @@ impl Clients {
     fn entry(&mut self, role: usize, value: u64) -> Vec<u8> {
         let weight = WeightInfo { role: Some(ROLES[role].to_owned()), weight: value as f64 };
         let mut kinds = vec![Kind::PutWeights(PutWeights { weights: vec![weight] })];
-        let (framework_id, task_id) =
-            (self.rng.below(3).to_string(), self.rng.below(4).to_string());
+        let framework_id = self.rng.below(3).to_string();
+        let task_id = self.rng.below(4).to_string();
         match self.rng.below(6) {
             0 => {
                 let id = Some(FrameworkId { value: framework_id });
@@ -237,7 +237,8 @@ impl World {
         }
         let pause = self.rng.skewed(5 * MS, 1_000 * MS);
         self.queue.push(self.now_ns + pause, SimEvent::ClientTick);
-        let (leaders, alive) = (self.leaders(), self.alive());
+        let leaders = self.leaders();
+        let alive = self.alive();
         let candidates = if self.rng.chance(95) && !leaders.is_empty() { leaders } else { alive };
         let Some(id) = self.rng.pick(&candidates).copied() else { return };
         let (token, request) = self.clients.request(id);

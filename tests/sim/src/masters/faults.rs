@@ -100,15 +100,17 @@ impl World {
         let Some(kind) = rng.weighted(&self.faults.weights).map(|index| KINDS[index].0) else {
             return;
         };
-        let (all, alive, leaders) =
-            (Vec::from_iter(self.members.keys().copied()), self.alive(), self.leaders());
+        let all = Vec::from_iter(self.members.keys().copied());
+        let alive = self.alive();
+        let leaders = self.leaders();
         let rng = &mut self.faults.rng;
         // Prefer leaders, where faults have the most effect.
         let candidates = if rng.chance(40) && !leaders.is_empty() { &leaders } else { &alive };
         let Some(target) = rng.pick(candidates).copied() else { return };
         let leader = rng.pick(&leaders).copied().unwrap_or(target);
         let other = rng.pick(&all).copied().unwrap_or(target);
-        let (short_ns, long_ns) = (rng.skewed(MS, 2_000 * MS), rng.skewed(100 * MS, 10_000 * MS));
+        let short_ns = rng.skewed(MS, 2_000 * MS);
+        let long_ns = rng.skewed(100 * MS, 10_000 * MS);
         let small_number = rng.below(8) as u32;
         let loses_power = rng.chance(60);
         let other_ids = Vec::from_iter(all.iter().copied().filter(|other| *other != target));

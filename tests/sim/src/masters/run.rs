@@ -147,7 +147,8 @@ impl World {
                 process.node.status()
             ));
         }
-        let (last, applied) = (self.monitor.log.last_index(), Process::applied(leader));
+        let last = self.monitor.log.last_index();
+        let applied = Process::applied(leader);
         (last == applied).then_some(()).ok_or_else(|| {
             format!("entry {last} was committed, and the leader has applied only {applied}")
         })

@@ -265,7 +265,8 @@ impl World {
         };
         member.process = Some(process);
         member.incarnation += 1;
-        let (incarnation, tick_ns) = (member.incarnation, member.tick_ns);
+        let incarnation = member.incarnation;
+        let tick_ns = member.tick_ns;
         self.note(format_args!("{id} starts"));
         self.queue.push(self.now_ns + tick_ns, SimEvent::Tick { member: id, incarnation });
         // Start the raft node as a real master does: a single master campaigns at once, and a

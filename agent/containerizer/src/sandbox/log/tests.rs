@@ -59,7 +59,8 @@ impl Fixture {
 /// Returns a fixture on disk and a fixture on tmpfs, to cover both collapsing a range and punching
 /// a hole.
 fn fixtures() -> [Fixture; 2] {
-    let (disk, memory) = (Fixture::new(&std::env::temp_dir()), Fixture::new(Path::new("/dev/shm")));
+    let disk = Fixture::new(&std::env::temp_dir());
+    let memory = Fixture::new(Path::new("/dev/shm"));
     assert!(!memory.method.collapse, "tmpfs should not support collapsing a range");
     [disk, memory]
 }
@@ -71,7 +72,8 @@ fn lines(range: std::ops::Range<u32>) -> Vec<u8> {
 #[test]
 fn keeps_pieces_in_order_and_drops_oldest() {
     for fixture in fixtures() {
-        let (log, mut file) = (fixture.log(), fixture.append());
+        let log = fixture.log();
+        let mut file = fixture.append();
         assert_eq!(log.rotate(LIMITS, fixture.method).expect("rotates"), 0, "nothing to do");
         let output = lines(0..14_000);
         let mut rotated = 0;
@@ -108,7 +110,8 @@ fn a_writer_that_never_stops_loses_nothing_and_doubles_nothing() {
     for fixture in fixtures() {
         let log = fixture.log();
         let limits = LogLimits { max_bytes: 64 << 10, pieces: PIECES_MAX };
-        let (mut file, done) = (fixture.append(), AtomicBool::new(false));
+        let mut file = fixture.append();
+        let done = AtomicBool::new(false);
         let output = lines(0..300_000);
         let rotations = std::thread::scope(|scope| {
             scope.spawn(|| {
@@ -152,7 +155,8 @@ fn a_crash_at_any_step_loses_nothing_and_doubles_nothing() {
     for fixture in fixtures() {
         let method = fixture.method;
         let output = lines(0..12_000);
-        let (log, mut file) = (fixture.log(), fixture.append());
+        let log = fixture.log();
+        let mut file = fixture.append();
         file.write_all(&output[..40_000]).expect("writes");
         log.rotate(LIMITS, method).expect("rotates");
         file.write_all(&output[40_000..60_000]).expect("writes");
@@ -238,7 +242,8 @@ fn does_not_open_a_pipe_that_replaces_the_output_file() {
 #[test]
 fn rotates_a_huge_hole_at_once_and_without_using_space() {
     for fixture in fixtures() {
-        let (log, mut file) = (fixture.log(), fixture.append());
+        let log = fixture.log();
+        let mut file = fixture.append();
         file.write_all(b"begin").expect("writes");
         file.set_len(2 << 40).expect("the file should be extended");
         file.write_all(b"end").expect("writes");
@@ -259,7 +264,8 @@ fn rotates_a_huge_hole_at_once_and_without_using_space() {
 #[test]
 fn does_not_copy_preallocated_space() {
     let fixture = Fixture::new(&std::env::temp_dir());
-    let (log, mut file) = (fixture.log(), fixture.append());
+    let log = fixture.log();
+    let mut file = fixture.append();
     fallocate_range(&file, FallocateFlags::empty(), 0, 64 << 20).expect("preallocates");
     file.write_all(b"end").expect("writes");
     let mut reader = File::open(fixture.path("stdout")).expect("opens");
@@ -302,7 +308,8 @@ fn renames_directories_that_have_the_names_of_pieces() {
 #[test]
 fn continues_reading_after_truncation() {
     let fixture = Fixture::new(&std::env::temp_dir());
-    let (log, mut file) = (fixture.log(), fixture.append());
+    let log = fixture.log();
+    let mut file = fixture.append();
     file.write_all(&lines(0..3000)).expect("writes");
     log.rotate(LIMITS, fixture.method).expect("rotates");
     let end = log.span().expect("span").end;
@@ -330,8 +337,10 @@ fn ignores_link_in_place_of_rotated_file() {
 fn trimming_keeps_the_tail_and_its_positions_between_rotations() {
     const TAIL_BYTES: u64 = 5000;
     for fixture in fixtures() {
-        let (log, mut file) = (fixture.log(), fixture.append());
-        let (output, mut written) = (lines(0..40_000), 0);
+        let log = fixture.log();
+        let mut file = fixture.append();
+        let output = lines(0..40_000);
+        let mut written = 0;
         for (round, part) in output.chunks(35_000).enumerate() {
             file.write_all(part).expect("writes");
             written += part.len();
@@ -352,7 +361,8 @@ fn trimming_keeps_the_tail_and_its_positions_between_rotations() {
 #[test]
 fn positions_survive_rotations_with_a_single_piece() {
     for fixture in fixtures() {
-        let (log, output) = (fixture.log(), lines(0..20_000));
+        let log = fixture.log();
+        let output = lines(0..20_000);
         fixture.append().write_all(&output).expect("writes");
         let limits = LogLimits { pieces: 1, ..LIMITS };
         std::thread::scope(|scope| {

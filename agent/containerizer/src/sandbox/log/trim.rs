@@ -17,7 +17,9 @@ impl Log {
     pub(crate) fn trim(&self, tail_bytes: u64, method: Method) -> io::Result<u64> {
         let _turn = self.lock.rewriting.lock();
         let _guard = self.lock().write();
-        let (head, metadata, before) = (self.head()?, self.file.metadata()?, self.disk_bytes()?);
+        let head = self.head()?;
+        let metadata = self.file.metadata()?;
+        let before = self.disk_bytes()?;
         let unrotated_bytes = metadata.len().saturating_sub(head.offset);
         let tail_start = head.position.saturating_add(unrotated_bytes).saturating_sub(tail_bytes);
 
@@ -28,7 +30,8 @@ impl Log {
         }
         if let Some(surplus) = unrotated_bytes.checked_sub(tail_bytes) {
             let length = surplus - surplus % method.align;
-            let (position, offset) = (head.position.saturating_add(length), head.offset + length);
+            let position = head.position.saturating_add(length);
+            let offset = head.offset + length;
             if length > 0 || self.newest()?.is_some_and(|newest| newest.length > 0) {
                 self.remove(&self.draft_name())?;
                 self.write_draft(Head { position, offset }, 0, &metadata)?;

@@ -37,9 +37,10 @@ impl Entry<'_> {
         match *self {
             Entry::Task(key, task, updates) => {
                 let (listed, ranges) = listed_task(key, task, updates, detail);
-                let list = match task.is_abandoned() {
-                    true => &mut register.ending_tasks,
-                    false => &mut register.tasks,
+                let list = if task.is_abandoned() {
+                    &mut register.ending_tasks
+                } else {
+                    &mut register.tasks
                 };
                 list.push(listed);
                 ranges

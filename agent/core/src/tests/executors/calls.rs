@@ -49,7 +49,8 @@ fn token_is_valid_only_for_its_container() {
     world.effects.clear();
     let answer_with_token = |world: &mut World, container: ContainerId| {
         let call = Box::new(update_call(status("t", TaskState::TaskRunning, 1)));
-        let (request, container) = (RequestId(9), Some(container));
+        let request = RequestId(9);
+        let container = Some(container);
         world.handle(Input::ExecutorCall { request, stream: None, container, upid: None, call });
         executor_lines(world).join(" ")
     };

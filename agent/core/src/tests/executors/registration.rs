@@ -162,7 +162,8 @@ fn registers_despite_many_large_frameworks() {
     for (name_bytes, roles) in [(63_000, 0), (1, 0), (1, 100)] {
         let mut world = World::registered();
         for id in 0..1100 {
-            let (name, roles) = ("n".repeat(name_bytes), vec!["r".to_owned(); roles]);
+            let name = "n".repeat(name_bytes);
+            let roles = vec!["r".to_owned(); roles];
             let large = v1::FrameworkInfo { name, roles, ..framework_with_id(&format!("a{id}")) };
             world.run_unchecked(&task("t"), large, false);
         }

@@ -180,7 +180,8 @@ impl Scenario {
             unacknowledged_tasks: tasks,
             unacknowledged_updates: updates.collect(),
         });
-        let (request, stream) = (RequestId(self.executors.stream_count), Some(stream));
+        let request = RequestId(self.executors.stream_count);
+        let stream = Some(stream);
         self.world.handle(Input::ExecutorCall {
             request,
             stream,

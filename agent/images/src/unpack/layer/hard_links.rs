@@ -35,7 +35,8 @@ impl LayerWriter<'_> {
         // If the target is in a lower layer, copy it into this layer first. A hard link into the
         // lower layer would modify that layer's file.
         if node.layer != self.root.location {
-            let (path, attributes) = (node.path.clone(), Attributes::of(&node)?);
+            let path = node.path.clone();
+            let attributes = Attributes::of(&node)?;
             let size = node.metadata.len();
             match FileType::from_raw_mode(node.metadata.mode()) {
                 FileType::RegularFile => {

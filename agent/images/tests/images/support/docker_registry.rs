@@ -29,7 +29,8 @@ impl DockerRegistry {
     /// configuration file; either may be null.
     pub async fn start(auth: Value, tls: Value) -> DockerRegistry {
         let directory = TempDir::new().unwrap();
-        let (config_path, log) = (directory.path().join("config"), directory.path().join("log"));
+        let config_path = directory.path().join("config");
+        let log = directory.path().join("log");
         let config = json!({
             "version": "0.1",
             "storage": {"filesystem": {"rootdirectory": directory.path().join("data")}},
@@ -86,7 +87,8 @@ pub fn token_service() -> (Server, String) {
     let certificate = authority.pem();
     let header =
         json!({"typ": "JWT", "alg": "ES256", "x5c": [BASE64_STANDARD.encode(authority.der())]});
-    let (algorithm, random) = (&ECDSA_P256_SHA256_FIXED_SIGNING, SystemRandom::new());
+    let algorithm = &ECDSA_P256_SHA256_FIXED_SIGNING;
+    let random = SystemRandom::new();
     let key =
         EcdsaKeyPair::from_pkcs8(algorithm, authority.key().serialized_der(), &random).unwrap();
     let server = Server::start("127.0.0.1", move |request| {

@@ -36,7 +36,8 @@ impl Registry {
         let shared = state.clone();
         let server = Server::start(ip, move |request| {
             let state = shared.read();
-            let (response, filter) = (state.respond(request), state.filter.clone());
+            let response = state.respond(request);
+            let filter = state.filter.clone();
             drop(state);
             filter.into_iter().fold(response, |response, filter| filter(request, response))
         });
@@ -64,7 +65,8 @@ impl Registry {
     /// Delays the responses for targets that contain `part`, until the test calls `call_once` on
     /// the returned value.
     pub fn hold_back(&self, part: &str) -> Arc<Once> {
-        let (gate, part) = (Arc::new(Once::new()), part.to_owned());
+        let gate = Arc::new(Once::new());
+        let part = part.to_owned();
         let shared = gate.clone();
         self.filter(move |request, response| {
             if request.is_get_of(&part) {

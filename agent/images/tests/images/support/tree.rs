@@ -28,7 +28,9 @@ pub fn snapshot(root: &Path) -> Tree {
                 _ => metadata.rdev().to_string(),
             };
             let time = (!metadata.is_dir()).then(|| (metadata.mtime(), metadata.mtime_nsec()));
-            let (mode, uid, gid) = (metadata.mode(), metadata.uid(), metadata.gid());
+            let mode = metadata.mode();
+            let uid = metadata.uid();
+            let gid = metadata.gid();
             let description =
                 format!("{mode:o} {uid}:{gid} {time:?} {content} {:?}", xattrs(&path));
             tree.insert(path.strip_prefix(root).unwrap().to_owned(), description);

@@ -35,7 +35,8 @@ fn no_container_or_host_program_forges_tunnel_packets() {
     let machine = Machine::new();
     let Pair { near, far, remote } = Pair::start(&machine, Config::default());
     let victim = near.attach("victim", member("a", &[], &[]));
-    let (server, packet) = (victim.udp(victim.ip(), 80), forged_packet("10.192.4.9", &victim));
+    let server = victim.udp(victim.ip(), 80);
+    let packet = forged_packet("10.192.4.9", &victim);
     for agent in [&near, &far] {
         for (id, request) in [("a", member("a", &[], &[])), ("b", bridge(&[]))] {
             let attacker = agent.attach(id, request);
@@ -62,7 +63,8 @@ fn no_container_or_host_program_forges_tunnel_packets() {
 #[test]
 fn tunnel_accepts_only_peers_and_addresses_of_cluster() {
     let machine = Machine::new();
-    let (remote, near) = (machine.remote(), machine.agent(Config::default()));
+    let remote = machine.remote();
+    let near = machine.agent(Config::default());
     near.assign(settings(0, |_| {}));
     let victim = near.attach("victim", member("a", &[], &[]));
     let bridged = near.attach("bridged", bridge(&[]));

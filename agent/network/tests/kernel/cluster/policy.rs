@@ -107,7 +107,8 @@ fn address_loses_its_flows_with_its_role() {
     let db = near.attach("db", member("db", &["shop"], &[]));
     let client = far.attach("client", member("shop", &[], &[]));
     near.set_role("shop", [client.ip()]);
-    let (sender, server) = (client.udp(client.ip(), 90), db.udp(db.ip(), 80));
+    let sender = client.udp(client.ip(), 90);
+    let server = db.udp(db.ip(), 80);
     sender.send_to(b"request", (db.ip(), 80)).unwrap();
     assert_eq!(receive(&server), "request");
     server.send_to(b"reply", (client.ip(), 90)).unwrap();

@@ -64,7 +64,8 @@ fn dns_name(id: u64) -> String {
 
 #[test]
 fn replicates_over_tls_and_rejects_untrusted_node() {
-    let (trusted_ca, untrusted_ca) = (Authority::new(), Authority::new());
+    let trusted_ca = Authority::new();
+    let untrusted_ca = Authority::new();
     let founders = [1, 2, 3];
     let (mut listeners, addresses) = listeners(&founders);
     let dirs = BTreeMap::from(founders.map(|id| (id, TempDir::new().expect("a directory"))));

@@ -58,9 +58,10 @@ impl Scheduler {
         let shares = self.cx.store.shares();
         let total = growths.values().sum();
         for (group, growth) in growths {
-            let outcome = match is_remedy {
-                true => self.cx.check_ceilings(&group, growth, total),
-                false => shares.check(&group, growth).and(shares.check_total(total)),
+            let outcome = if is_remedy {
+                self.cx.check_ceilings(&group, growth, total)
+            } else {
+                shares.check(&group, growth).and(shares.check_total(total))
             };
             outcome.map_err(|excess| Error::StoreFull { group, excess })?;
         }

@@ -46,11 +46,11 @@ impl Scheduler {
     pub fn plan_adoption(&self, id: &PathId) -> Result<Vec<String>, Error> {
         let hold = self.cx.holds.get(id).ok_or_else(|| Error::NotHeld(id.clone()))?;
         let app = self.catalog.app(id).ok_or_else(|| Error::Undefined(id.clone()))?;
-        let definition =
-            match hold.is_from_backup && self.cx.holds.restored_at() > Some(app.version) {
-                true => "the definition from the backup, which lacks any later changes",
-                false => "the stored definition",
-            };
+        let definition = if hold.is_from_backup && self.cx.holds.restored_at() > Some(app.version) {
+            "the definition from the backup, which lacks any later changes"
+        } else {
+            "the stored definition"
+        };
         let mut steps = vec![format!("end the hold, and use {definition}")];
         steps.extend(
             hold.unreadable.iter().map(|key| format!("delete the unreadable record '{key}'")),

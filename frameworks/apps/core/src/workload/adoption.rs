@@ -50,9 +50,12 @@ impl Workload {
     /// Returns the reason why a stray cannot become an instance.
     pub fn misfit(&self, id: &InstanceId, stray: &Stray, cx: &Context) -> Option<Misfit> {
         let app = self.app();
-        let is_defined = |name: &str| match app.is_pod() {
-            true => app.containers.iter().any(|container| container.name == name),
-            false => name == "_app",
+        let is_defined = |name: &str| {
+            if app.is_pod() {
+                app.containers.iter().any(|container| container.name == name)
+            } else {
+                name == "_app"
+            }
         };
         let mut names = stray.statuses.keys().filter_map(InstanceId::split_task);
         let has_defined_volumes = match (self.instance(id), cx.kept.get(id)) {
@@ -198,9 +201,10 @@ impl Workload {
         for rival in rivals {
             // The volumes of a rival from the backup were wiped before a newer instance got its
             // index.
-            match rival.is_idle() && !rival.is_foreign && cx.holds.may_lack(&rival.id) {
-                true => self.instances.forget(&rival.id, cx),
-                false => self.instances.stop(&rival.id, Goal::Kept, cx),
+            if rival.is_idle() && !rival.is_foreign && cx.holds.may_lack(&rival.id) {
+                self.instances.forget(&rival.id, cx)
+            } else {
+                self.instances.stop(&rival.id, Goal::Kept, cx)
             }
         }
     }

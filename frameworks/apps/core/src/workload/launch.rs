@@ -205,9 +205,10 @@ impl Workload {
         }
         let id = &instance.id;
         let demand = &attempt.demand;
-        let taken = match instance.is_resident() {
-            true => offer.take_grown(demand, id, cx),
-            false => offer.take(demand, id, cx).map(Some),
+        let taken = if instance.is_resident() {
+            offer.take_grown(demand, id, cx)
+        } else {
+            offer.take(demand, id, cx).map(Some)
         };
         let allocation = match taken {
             Ok(allocation) => allocation,
@@ -355,9 +356,10 @@ impl Workload {
             enforce_role: attempt.enforce_role,
         };
         let earlier_bytes = offer.launch_bytes();
-        match attempt.app.is_pod() {
-            true => offer.launch_group(attempt.app.task_group(&launch, |name| task_id(Some(name)))),
-            false => offer.launch(attempt.app.task_info(&launch)),
+        if attempt.app.is_pod() {
+            offer.launch_group(attempt.app.task_group(&launch, |name| task_id(Some(name))));
+        } else {
+            offer.launch(attempt.app.task_info(&launch));
         }
         cx.launch_bytes.take(&attempt.app.role, offer.launch_bytes() - earlier_bytes);
         let instance = Instance {

@@ -54,9 +54,10 @@ impl Workload {
         );
         if self.kind() == Kind::Movable {
             // A pod's instance has several tasks.
-            let command = match instance.app.is_pod() {
-                true => format!("mezzo drain {}", instance.agent.id),
-                false => format!("mezzo kill {}", instance.task_id()),
+            let command = if instance.app.is_pod() {
+                format!("mezzo drain {}", instance.agent.id)
+            } else {
+                format!("mezzo kill {}", instance.task_id())
             };
             phrase += &format!("; if another agent has room, move the instance with `{command}`");
         }

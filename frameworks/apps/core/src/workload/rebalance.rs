@@ -189,9 +189,10 @@ impl Workload {
         if let Some(current) = self.current_move() {
             let key = (None, current.index);
             let is_vacant = self.instances.has(key, Mark::Vacant);
-            let has_failed = match current.starts_first {
-                true => is_vacant || self.instances.has(key, Mark::Leaving),
-                false => is_vacant && !self.delay(cx.now).is_zero(),
+            let has_failed = if current.starts_first {
+                is_vacant || self.instances.has(key, Mark::Leaving)
+            } else {
+                is_vacant && !self.delay(cx.now).is_zero()
             };
             if has_failed {
                 return self.end_rebalance(Some("a new instance has failed"), cx);

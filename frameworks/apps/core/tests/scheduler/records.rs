@@ -210,9 +210,10 @@ fn unreadable_record_holds_only_its_app_until_it_is_readable_or_adopted() {
             assert_eq!(world.checker.published["/db"], tasks.into_iter().collect(), "{key}");
 
             world.put(&[json!({"id": "/db", "mem": 256})]);
-            match is_adopted {
-                true => world.execute(Command::Adopt(id("/db"))).unwrap(),
-                false => _ = world.records.insert(key.clone(), original),
+            if is_adopted {
+                world.execute(Command::Adopt(id("/db"))).unwrap();
+            } else {
+                _ = world.records.insert(key.clone(), original);
             }
             world.fail_over();
             world.run(60.0);

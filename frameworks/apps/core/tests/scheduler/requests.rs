@@ -46,9 +46,10 @@ impl User {
         self.check(world);
         let chosen = world.below(5) / 3;
         let [name, other] = [chosen, 1 - chosen].map(|app| id(apps[app]["id"].as_str().unwrap()));
-        match world.scheduler.catalog().app(&name).is_some() && world.below(5) > 0 {
-            true => request_for_app(world, &name, &other),
-            false => request_for_all(world, apps, &name),
+        if world.scheduler.catalog().app(&name).is_some() && world.below(5) > 0 {
+            request_for_app(world, &name, &other);
+        } else {
+            request_for_all(world, apps, &name);
         }
         self.requested = definitions(world);
     }

@@ -84,9 +84,10 @@ fn rollback_after_scaling_during_a_canary_returns_to_the_working_version() {
         world.run(5.0);
         let scaling = world.put(&web(json!({"instances": 4})));
         world.run(5.0);
-        world.change(match is_whole_deployment {
-            true => Change::RollBack(scaling.id),
-            false => Change::RollBackApp(id("/web"), None),
+        world.change(if is_whole_deployment {
+            Change::RollBack(scaling.id)
+        } else {
+            Change::RollBackApp(id("/web"), None)
         });
         world.run(5.0);
         assert_eq!(world.commands("/web"), vec!["v1"; if is_whole_deployment { 3 } else { 4 }]);

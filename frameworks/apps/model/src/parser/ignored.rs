@@ -42,9 +42,12 @@ pub fn ignored_settings(definition: &Value) -> Vec<Detail> {
 /// Returns the known key that the author of `key` most likely meant.
 pub fn similar_key<'a>(key: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let lowercase = key.to_ascii_lowercase();
-    let similarity = |other: &str| match SYNONYMS.contains(&(key, other)) {
-        true => 1.0,
-        false => strsim::jaro_winkler(&lowercase, &other.to_ascii_lowercase()),
+    let similarity = |other: &str| {
+        if SYNONYMS.contains(&(key, other)) {
+            1.0
+        } else {
+            strsim::jaro_winkler(&lowercase, &other.to_ascii_lowercase())
+        }
     };
     let scored = known.into_iter().map(|other| (similarity(other), other));
     let (score, best) = scored.max_by(|left, right| f64::total_cmp(&left.0, &right.0))?;

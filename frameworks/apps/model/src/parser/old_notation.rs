@@ -90,9 +90,10 @@ impl OldNotation {
             app.port_definitions.get_or_insert_with(|| ports.into_iter().map(define).collect());
         }
         let announced = self.ip_address.unwrap_or_default().discovery.ports;
-        let mappings = match announced.is_empty() {
-            true => self.container.docker.port_mappings,
-            false => Some(announced.into_iter().map(PortMapping::from).collect()),
+        let mappings = if announced.is_empty() {
+            self.container.docker.port_mappings
+        } else {
+            Some(announced.into_iter().map(PortMapping::from).collect())
         };
         if mappings.is_some() && app.port_mappings().is_empty() {
             let empty = Container { engine: Engine::Mesos, ..Container::default() };

@@ -92,9 +92,12 @@ impl fmt::Display for PortRanges {
         if self.0.is_empty() {
             return formatter.write_str("none");
         }
-        let parts = self.0.iter().map(|range| match range.start() == range.end() {
-            true => range.start().to_string(),
-            false => format!("{}-{}", range.start(), range.end()),
+        let parts = self.0.iter().map(|range| {
+            if range.start() == range.end() {
+                range.start().to_string()
+            } else {
+                format!("{}-{}", range.start(), range.end())
+            }
         });
         formatter.write_str(&Vec::from_iter(parts).join(","))
     }

@@ -11,9 +11,10 @@ use super::Fleet;
 
 impl Fleet {
     pub(crate) fn set_sleeping(&mut self, app: &PathId, is_sleeping: bool) {
-        match is_sleeping {
-            true => self.sleeping.insert(app.clone()),
-            false => self.sleeping.remove(app),
+        if is_sleeping {
+            self.sleeping.insert(app.clone());
+        } else {
+            self.sleeping.remove(app);
         };
     }
 

@@ -112,10 +112,13 @@ impl Service {
             }
             // A later update may need more than the step has reserved. That update gets its own
             // step.
-            (Action::ApplyRelease, Some(_)) => match self.lacks_room(&step.node, cx)? {
-                true => Progress::Done,
-                false => self.change_node(action, plan, step),
-            },
+            (Action::ApplyRelease, Some(_)) => {
+                if self.lacks_room(&step.node, cx)? {
+                    Progress::Done
+                } else {
+                    self.change_node(action, plan, step)
+                }
+            }
             (Action::Guard, Some(node)) if !plan.force => self.guard(node, step).into(),
             (Action::Stop(_), Some(node)) if !plan.force => match self.guard_stop(node) {
                 Some(obstacle) => Progress::Blocked(obstacle),

@@ -32,9 +32,10 @@ pub(super) struct WithheldAgents {
 
 impl WithheldAgents {
     pub(super) fn mark_all_for_recheck(&mut self) {
-        match self.to_recheck.is_empty() {
-            true => self.to_recheck = std::mem::take(&mut self.checked),
-            false => self.to_recheck.extend(std::mem::take(&mut self.checked)),
+        if self.to_recheck.is_empty() {
+            self.to_recheck = std::mem::take(&mut self.checked);
+        } else {
+            self.to_recheck.extend(std::mem::take(&mut self.checked))
         }
     }
 

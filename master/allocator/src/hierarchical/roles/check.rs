@@ -12,7 +12,9 @@ impl RoleTree {
     pub(in super::super) fn check(&self) -> Result<(), Violation> {
         for (index, node) in &self.nodes {
             let id = NodeId(index as u32);
-            let (mut held, mut order, mut keys) = (Amounts::default(), BTreeMap::new(), Vec::new());
+            let mut held = Amounts::default();
+            let mut order = BTreeMap::new();
+            let mut keys = Vec::new();
             for child_id in node.children.values() {
                 let child = &self.nodes[child_id.index()];
                 held.add(&child.held);

@@ -210,7 +210,9 @@ impl RoleTree {
         let mut id = client;
         while id != ROOT {
             let node = &self.nodes[id.index()];
-            let (parent, turn, weight) = (node.parent, node.turn, node.weight);
+            let parent = node.parent;
+            let turn = node.turn;
+            let weight = node.weight;
             let delay = self.random_delay(weight);
             self.nodes[id.index()].turn = turn + delay;
             self.nodes[parent.index()].last_turn = turn;

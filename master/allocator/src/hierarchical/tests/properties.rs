@@ -203,9 +203,10 @@ impl AllocatorHarness {
             }
             Event::Active { agent, active } if !self.agents.is_empty() => {
                 let id = &self.agents[agent % agents].0;
-                match active {
-                    true => self.allocator.activate_agent(now, id),
-                    false => self.allocator.deactivate_agent(id),
+                if *active {
+                    self.allocator.activate_agent(now, id)
+                } else {
+                    self.allocator.deactivate_agent(id)
                 }
             }
             Event::RemoveAgent(_) | Event::Resize { .. } | Event::Active { .. } => {}

@@ -380,13 +380,14 @@ impl Frameworks {
             }
             sums.take(&framework.principal, framework.bytes.total());
         }
-        match sums == self.budgets.bytes {
-            true => Ok(()),
-            false => violation(format!(
+        if sums == self.budgets.bytes {
+            Ok(())
+        } else {
+            violation(format!(
                 "the frameworks take {sums:?} bytes by principal, but the memory budgets record \
                  {:?}",
                 self.budgets
-            )),
+            ))
         }
     }
 

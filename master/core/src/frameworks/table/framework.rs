@@ -137,7 +137,8 @@ impl Framework {
     /// the state that serves reads).
     pub(crate) fn to_view(&self) -> ViewChange {
         let connected = self.stream.is_some();
-        let (mut info, owner) = (self.info.clone(), self.owner());
+        let mut info = self.info.clone();
+        let owner = self.owner();
         if owner == FrameworkOwner::Unknown {
             // Clients of Mesos take this field for authenticated if the masters require
             // authentication.

@@ -42,7 +42,8 @@ fn framework_is_connected_disconnected_or_banned() {
 fn tasks_count_in_the_budget_until_they_are_removed() {
     let (mut frameworks, id) = frameworks();
     let key = (id.clone(), TaskId::from("t"));
-    let (agent, resources) = (AgentId::from("a"), mezzo_types::Resources::default());
+    let agent = AgentId::from("a");
+    let resources = mezzo_types::Resources::default();
     let launch = LaunchPosition::default();
     frameworks.insert_task(Task::new(key.clone(), agent, "*".to_owned(), resources, launch));
     let info = v1::TaskInfo { name: "a long name".to_owned(), ..v1::TaskInfo::default() };

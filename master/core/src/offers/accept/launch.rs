@@ -52,7 +52,8 @@ impl Master {
             (_, true) => (Reason::TaskGroupInvalid, refusal.context("Task group is invalid")),
         };
         for task in &launch.tasks {
-            let (framework, agent) = (&transaction.framework, &transaction.agent);
+            let framework = &transaction.framework;
+            let agent = &transaction.agent;
             self.task_error(now, framework, &task.task_id, agent, reason, &refusal);
         }
     }
@@ -65,8 +66,9 @@ impl Master {
         valid: ValidLaunch,
     ) {
         let Some(position) = self.next_launch_position(&transaction.agent) else { return };
-        let (framework, agent, role) =
-            (transaction.framework.clone(), transaction.agent.clone(), transaction.role.clone());
+        let framework = transaction.framework.clone();
+        let agent = transaction.agent.clone();
+        let role = transaction.role.clone();
         if let Some((info, resources)) = valid.new_executor() {
             self.take(transaction, resources);
             let executor =
@@ -90,7 +92,8 @@ impl Master {
         }
         let framework_info =
             self.frameworks.get(&framework).map(|framework| framework.info().clone());
-        let (position, launch_executor) = (Some(position.into()), required.executor.is_some());
+        let position = Some(position.into());
+        let launch_executor = required.executor.is_some();
         let (kind, message) = if let Some(executor) = launch.group_executor {
             let run = RunTaskGroup {
                 position,
@@ -136,7 +139,8 @@ impl Master {
             .map(|task| (task, Reason::TaskInvalid))
             .chain(group.map(|task| (task, Reason::TaskGroupInvalid)))
         {
-            let (framework, agent) = (&transaction.framework, &transaction.agent);
+            let framework = &transaction.framework;
+            let agent = &transaction.agent;
             self.task_error(now, framework, &task.task_id, agent, reason, &refusal);
         }
     }

@@ -94,7 +94,8 @@ impl Master {
         let (remaining, resized) = if resizes {
             let remaining =
                 transaction.remaining.checked_sub(&operation.consumed()).ok_or_else(|| {
-                    let (needed, available) = (operation.consumed(), &transaction.remaining);
+                    let needed = operation.consumed();
+                    let available = &transaction.remaining;
                     conflict!(
                         "the operation needs {}, but only {} is available",
                         needed.unallocated(),

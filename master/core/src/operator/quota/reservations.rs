@@ -30,8 +30,8 @@ impl<'a> ConsumptionChange<'a> {
     /// Returns the change that a RESERVE causes, or `None` for another operation.
     fn from_reservation(operation: &'a ResourceOperation) -> Option<Self> {
         let ResourceOperation::Reserve { source, resources } = operation else { return None };
-        let (added, released) =
-            (reserved_beyond(resources, source), reserved_beyond(source, resources));
+        let added = reserved_beyond(resources, source);
+        let released = reserved_beyond(source, resources);
         Some(Self { added, released })
     }
 

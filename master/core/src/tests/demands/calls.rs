@@ -30,7 +30,8 @@ fn rejects_invalid_demands() {
 #[test]
 fn demands_count_against_the_budget_until_they_end() {
     let mut world = World::new(&[]);
-    let (first, second) = (world.scheduler("web"), world.scheduler("web"));
+    let first = world.scheduler("web");
+    let second = world.scheduler("web");
     *world.cluster.master.frameworks.budget_bytes_max() = 400 << 10;
     let demands = vec![demand("cpus:1"); 32];
     for _ in 0..2 {

@@ -139,7 +139,8 @@ fn held_back_agent_offers_only_the_reservations_of_other_roles() {
     let batch = world.fill(&[(2, "cpus:1")]);
     let guest = world.claim("guest", "cpus:3");
     world.run(31.0);
-    let (link, framework) = (world.agents[0].0, world.schedulers[batch].id.clone());
+    let link = world.agents[0].0;
+    let framework = world.schedulers[batch].id.clone();
     world.cluster.update(link, &framework, "batch.0", v1::TaskState::TaskFinished, 1);
     world.run(0.1);
 

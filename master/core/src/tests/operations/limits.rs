@@ -134,7 +134,8 @@ fn limits_memory_of_unacknowledged_operations() {
         .expect("removed");
     // Use the role `batch` for the second principal, because `web` is too close to the per-role
     // size limit for another reservation of this size.
-    let (principal, roles) = (Some("other".into()), vec!["batch".into()]);
+    let principal = Some("other".into());
+    let roles = vec!["batch".into()];
     fixture.stream =
         fixture.cluster.subscribe(v1::FrameworkInfo { principal, roles, ..capable_framework() });
     fixture.id = fixture.take_events().remove(0).subscribed.expect("SUBSCRIBED").framework_id;

@@ -131,7 +131,8 @@ fn scans_no_offers_if_quotas_leave_room_for_reservation() {
     ] {
         let operation = ResourceOperation::from_proto(&operation).expect("valid");
         let rescindable = |role: &str| -> bool { panic!("scanned an offer to '{role}'") };
-        let (now, master) = (fixture.cluster.now, &mut fixture.cluster.master);
+        let now = fixture.cluster.now;
+        let master = &mut fixture.cluster.master;
         master.check_quotas(None, &operation, &rescindable).expect("allowed");
         master.rescind_for_reservation(now, None, &operation, &rescindable);
     }

@@ -63,9 +63,10 @@ impl Shape {
             while let Some(part) = find_field(&content, field) {
                 let value = content[part.content].to_vec();
                 content.drain(part.whole);
-                let mut child = match is_string {
-                    true => self.string_node(&path, value),
-                    false => self.parse(schema, field.type_name(), &path, value),
+                let mut child = if is_string {
+                    self.string_node(&path, value)
+                } else {
+                    self.parse(schema, field.type_name(), &path, value)
                 };
                 if field.label() == Label::Repeated {
                     child.list = Some(self.lists.len());

@@ -14,18 +14,21 @@ async fn next(replies: &mut Replies) -> Value {
 
 #[tokio::test]
 async fn slow_tab_gets_one_difference_to_newest_state() {
-    let (view, started) = (view_with_tasks(2), Instant::now());
+    let view = view_with_tasks(2);
+    let started = Instant::now();
     let feeds = Feeds::new(source(&view));
     let open =
         || feeds.subscribe(&unrestricted(), query("window", &window("tasks")), Arc::default());
-    let (mut fast, mut slow) = (open(), open());
+    let mut fast = open();
+    let mut slow = open();
     assert_eq!(next(&mut fast).await, next(&mut slow).await);
     for (number, state) in [(2, TaskState::TaskRunning), (0, TaskState::TaskFailed)] {
         view.apply(timed_task(number, state, 9));
         assert_eq!(column(&next(&mut fast).await["rows"], "taskId"), json!([format!("t{number}")]));
     }
     assert!(started.elapsed() >= Duration::from_millis(500), "at most four updates a second");
-    let (merged, fresh) = (next(&mut slow).await, next(&mut open()).await);
+    let merged = next(&mut slow).await;
+    let fresh = next(&mut open()).await;
     assert_eq!(merged["keys"], json!(["f/t2", "f/t1", "f/t0"]));
     assert_eq!(merged["rows"], json!([fresh["rows"][0], fresh["rows"][2]]));
     assert!(slow.next().now_or_never().is_none());

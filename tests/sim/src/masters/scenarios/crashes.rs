@@ -52,7 +52,8 @@ fn die_at(world: &World, step: &'static str, nth: u32) -> DisksAtCrash {
     let copies_at_crash = DisksAtCrash::default();
     let stores: Vec<(u64, PathBuf)> =
         world.members.keys().map(|id| (*id, directory(world, *id).to_owned())).collect();
-    let (slot, mut hit_count) = (Rc::clone(&copies_at_crash), 0);
+    let slot = Rc::clone(&copies_at_crash);
+    let mut hit_count = 0;
     on_step(Some(Box::new(move |name| {
         hit_count += u32::from(name == step);
         if name == step && hit_count == nth {
@@ -136,7 +137,8 @@ fn installs_term_and_vote_atomically_with_snapshot() {
         node.restore(spool, emit)?;
         node.drive(emit)
     });
-    let (mut old, mut new) = (0, 0);
+    let mut old = 0;
+    let mut new = 0;
     // Truncate the write-ahead log in steps of three bytes. That is enough, because RocksDB
     // recovers a record completely or not at all.
     for lost in (0..250).step_by(3) {
@@ -167,7 +169,9 @@ fn member_catches_up_after_power_loss_in_any_snapshot_write() {
     // Count the power losses that interrupted a disk write (`interrupted`). Also count how often
     // the member restarted with its state from before the snapshot (`old`), and how often with the
     // snapshot installed (`new`).
-    let (mut interrupted, mut old, mut new) = (0, 0, 0);
+    let mut interrupted = 0;
+    let mut old = 0;
+    let mut new = 0;
     for steps in 0.. {
         let mut kept = 0;
         loop {

@@ -65,7 +65,8 @@ fn probed_learner_is_promoted_although_the_log_is_idle() {
 fn with_leader_being_removed() -> (World, u64) {
     let mut world = World::scenario(3, 1000, Disks::Healthy);
     let leader = world.leader();
-    let (next, third) = (1 + leader % 3, 1 + (leader + 1) % 3);
+    let next = 1 + leader % 3;
+    let third = 1 + (leader + 1) % 3;
     world.hand_over(leader, next);
     // Wait until the former leader has acknowledged the new leader's first entry. Until then, raft
     // sends the former leader no further entries.
@@ -146,7 +147,8 @@ fn removed_member_answers_pending_read() {
 fn follower_is_active_until_it_stops_responding() {
     let mut world = World::scenario(3, 200, Disks::Healthy);
     world.run_ticks(30);
-    let (leader, end) = (world.leader(), world.now_ns + 30 * Member::TICK_NS);
+    let leader = world.leader();
+    let end = world.now_ns + 30 * Member::TICK_NS;
     let active =
         |world: &World| world.status(leader).peers.iter().filter(|peer| peer.is_active).count();
     world.run_until("the leader has checked its quorum several times", |world| {

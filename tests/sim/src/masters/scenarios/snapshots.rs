@@ -53,7 +53,8 @@ pub(super) fn with_received_snapshot() -> (World, Spool) {
 #[test]
 fn dropping_hold_aborts_restore_and_keeps_state() {
     let (mut world, spool) = with_received_snapshot();
-    let (registry, applied) = (world.process(3).registry().clone(), world.process(3).applied());
+    let registry = world.process(3).registry().clone();
+    let applied = world.process(3).applied();
     let mut holds = 0;
     let process = world.members.get_mut(&3).and_then(|member| member.process.as_mut());
     let outcome =
