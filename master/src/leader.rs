@@ -31,7 +31,6 @@ use mezzo_clock::{Clock, Timer};
 use mezzo_master_core::{
     Answer, Effect, Input, LinkId, Master, Refusal, RequestId, Statistics, StreamId,
 };
-use mezzo_master_state::State;
 use mezzo_proto::internal::v1::{MasterToAgent, master_to_agent};
 use mezzo_proto::storage::v1::Command;
 use mezzo_proto::storage::v1::command::Command as CommandKind;
@@ -199,7 +198,7 @@ impl<L: Log> Leader<L> {
     /// # Errors
     /// See [`Leader::run`].
     pub(crate) fn begin(
-        (core, state): (Master, State),
+        (core, frameworks): (Master, FrameworkState),
         clock: Clock,
         log: L,
         view: View,
@@ -210,7 +209,7 @@ impl<L: Log> Leader<L> {
         let mut leader = Self {
             detection: Detection::new(clock.now(), &core),
             core,
-            frameworks: FrameworkState::new(state),
+            frameworks,
             network_feeds: network::Feeds::default(),
             clock,
             log,

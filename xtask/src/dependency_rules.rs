@@ -38,6 +38,7 @@ const PURE: &[&str] = &[
     "mezzo-master-allocator",
     "mezzo-master-core",
     "mezzo-master-detector",
+    "mezzo-master-network",
     "mezzo-master-state",
     "mezzo-agent-container",
     "mezzo-agent-core",

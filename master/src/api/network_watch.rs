@@ -9,7 +9,7 @@ use futures::stream::try_unfold;
 use http::Extensions;
 use mezzo_access::{Caller, SocketAddresses};
 use mezzo_http_server::{Charge, Messages};
-use mezzo_master_state::Watcher;
+use mezzo_master_network::Watcher;
 use mezzo_proto::decode_checked;
 use mezzo_proto::grpc::refusal;
 use mezzo_proto::internal::v1::{WatchRequest, WatchResponse};

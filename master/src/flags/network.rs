@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use mezzo_master_state::Settings;
+use mezzo_master_network::Settings;
 use mezzo_types::{AddressRangeError, ClusterRange, DEFAULT_TUNNEL_PORT};
 
 const LOCAL: &str = "local";

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use mezzo_http_server::Charge;
 use mezzo_master_core::{AuditRecord, Effect, Input, Refusal, StreamId};
+use mezzo_master_network::Network;
 use mezzo_master_state::{Effect as StateEffect, State, StateError};
 use mezzo_proto::internal::v1::{LookupRequest, LookupResponse};
 use mezzo_proto::v1::state::{Call, Response};
@@ -15,10 +16,12 @@ use super::{Leader, Log, audit};
 const LEASE_LOST: &str =
     "the scheduler's lease has ended; acquire the lease again, and subscribe with the new epoch";
 
-/// The state of frameworks, and the connections that depend on its leases.
+/// The state of frameworks, the cluster network that is stored with it, and the connections that
+/// depend on its leases.
 #[derive(Debug, Default)]
-pub(super) struct FrameworkState {
+pub(crate) struct FrameworkState {
     pub(super) state: State,
+    pub(super) network: Network,
     /// The epoch that fences each subscription.
     fences: HashMap<StreamId, u64>,
     /// A channel for each watched lease, by epoch. It closes when the lease ends.
@@ -43,8 +46,8 @@ pub(crate) struct StateAnswer {
 }
 
 impl FrameworkState {
-    pub(super) fn new(state: State) -> Self {
-        Self { state, ..Self::default() }
+    pub(crate) fn new(state: State, network: Network) -> Self {
+        Self { state, network, ..Self::default() }
     }
 
     pub(super) fn stream_closed(&mut self, stream: StreamId) {
@@ -58,6 +61,7 @@ impl<L: Log> Leader<L> {
     pub(super) fn poll_core(&mut self) -> Option<Effect> {
         let effect = self.core.poll_effect()?;
         if let Effect::View(change) = &effect {
+            self.frameworks.network.observe(change);
             self.change_state(|state| state.observe(change));
             self.follow_agents(change);
         }
@@ -79,10 +83,8 @@ impl<L: Log> Leader<L> {
     pub(super) fn look_up(&self, request: LookupRequest) -> LookupResponse {
         // The addresses behind cluster names are replicated.
         let incomplete = request.cluster_name.is_empty() && self.core.awaits_task_reports();
-        let instances = self
-            .frameworks
-            .state
-            .lookup(request, |framework, task| self.core.locate_task(framework, task));
+        let FrameworkState { state, network, .. } = &self.frameworks;
+        let instances = network.lookup(state, &self.core, request);
         LookupResponse { instances, incomplete }
     }
 

@@ -89,7 +89,7 @@ impl Leadership {
     ) -> Result<Self, MasterError> {
         let SharedState { flags, clock, node, .. } = shared;
         let info = master_info(flags, node, &standby.cluster_state().counters.cluster_id);
-        let (core, state, view, metrics) = standby.lead(term, info.clone());
+        let (core, frameworks, view, metrics) = standby.lead(term, info.clone());
 
         let (statistics, statistics_receiver) = watch::channel(core.statistics());
         metrics.register_timer("registrar/state_fetch_ms", &shared.fetch);
@@ -145,7 +145,12 @@ impl Leadership {
             statistics: statistics.subscribe(),
         });
         let context = Context {
-            secrets: Secrets::load(secrets_term, shared.secrets_key.clone(), &state, &metrics),
+            secrets: Secrets::load(
+                secrets_term,
+                shared.secrets_key.clone(),
+                &frameworks.state,
+                &metrics,
+            ),
             handle: handle.clone(),
             limits: shared.limits,
             budget: shared.budget.clone(),
@@ -187,9 +192,10 @@ impl Leadership {
         helpers.extend(authority.map(|authority| AbortOnDrop(tokio::spawn(authority.run()))));
         helpers.extend(steering.map(tokio::spawn).map(AbortOnDrop));
         let (log, notifications, applying) = replica.lead();
-        let leader = Leader::begin((core, state), *clock, log, view, statistics, inbox, meters)
-            .map_err(MasterError::Leader)?
-            .with_acls(shared.acls.clone());
+        let leader =
+            Leader::begin((core, frameworks), *clock, log, view, statistics, inbox, meters)
+                .map_err(MasterError::Leader)?
+                .with_acls(shared.acls.clone());
         Ok(Self { leader, notifications, applying, helpers, api, relay, drivers })
     }
 

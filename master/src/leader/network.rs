@@ -1,4 +1,4 @@
-//! Connects the cluster network (`mezzo-master-state`) to the leader loop.
+//! Connects the cluster network (`mezzo-master-network`) to the leader loop.
 //!
 //! The loop puts each committed change into the `feeds` once. The stream of each agent reads them
 //! in its own task, with a `reader`.
@@ -9,7 +9,7 @@ mod reader;
 use std::sync::Arc;
 
 use mezzo_http_server::Charge;
-use mezzo_master_state::{NetworkError, Watcher};
+use mezzo_master_network::{NetworkError, Watcher};
 use mezzo_proto::internal::v1::WatchRequest;
 use mezzo_proto::v1::master::{
     GetNetworkRequest, GetNetworkResponse, NetworkSettings, UpdateNetworkRequest,
@@ -19,6 +19,7 @@ use tokio::sync::oneshot;
 pub(super) use self::feeds::Feeds;
 pub(crate) use self::feeds::RoleFeeds;
 pub(crate) use self::reader::Reader;
+use super::framework_state::FrameworkState;
 use super::{Leader, Log};
 
 type Answer<T> = oneshot::Sender<Result<T, NetworkError>>;
@@ -45,22 +46,22 @@ impl<L: Log> Leader<L> {
     /// Executes a call, even if its caller has disconnected.
     pub(super) fn call_network(&mut self, call: NetworkCall) {
         let Self { frameworks, network_feeds: feeds, core, log, .. } = self;
-        let state = &mut frameworks.state;
+        let FrameworkState { state, network, .. } = frameworks;
         match call {
             NetworkCall::Get(request, answer) => {
                 self.refresh_network();
-                answer.send(self.frameworks.state.describe_network(&self.core, &request)).ok();
+                answer.send(self.frameworks.network.describe(&self.core, &request)).ok();
             }
             NetworkCall::Update(request, answer) => {
                 state.set_shortage(log.shortage());
-                answer.send(state.update_network(core, &request)).ok();
+                answer.send(network.update(state, core, &request)).ok();
             }
             NetworkCall::Watch(watcher, request, answer) => {
-                let accepted = state.report_machine(core, &watcher, &request);
+                let accepted = network.report(core, &watcher, &request);
                 answer.send(accepted.map(|()| feeds.open(watcher.agent, request.roles))).ok();
             }
             NetworkCall::Report(watcher, request, answer) => {
-                let accepted = state.report_machine(core, &watcher, &request);
+                let accepted = network.report(core, &watcher, &request);
                 answer.send(accepted.map(|()| feeds.follow(request.roles))).ok();
             }
         }
@@ -68,7 +69,8 @@ impl<L: Log> Leader<L> {
 
     /// Brings the network up to date with the core. This can give the core new effects.
     pub(super) fn refresh_network(&mut self) {
-        self.network_feeds.add(self.frameworks.state.refresh_network(&self.core));
+        let FrameworkState { state, network, .. } = &mut self.frameworks;
+        self.network_feeds.add(network.refresh(state, &self.core));
         self.apply_state_effects();
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use mezzo_clock::Clock;
 use mezzo_master_allocator::HierarchicalAllocator;
 use mezzo_master_core::{Master, Registry};
+use mezzo_master_network::{Network, Settings as NetworkSettings};
 use mezzo_master_state::State;
 use mezzo_proto::storage::v1::CommandBatch;
 use mezzo_proto::storage::v1::command::Command;
@@ -14,6 +15,7 @@ use mezzo_telemetry::Metrics;
 
 use crate::api::Readers;
 use crate::flags::Flags;
+use crate::leader::framework_state::FrameworkState;
 use crate::leader::handle::Handle;
 use crate::metrics::TimedAllocator;
 use crate::view::{HistoryLimits, View};
@@ -23,6 +25,8 @@ use crate::view::{HistoryLimits, View};
 pub(crate) struct Standby {
     core: mezzo_master_core::Standby,
     state: State,
+    /// The cluster network that this master creates if it leads a cluster without a network.
+    initial_network: Option<NetworkSettings>,
     clock: Clock,
     view: View,
     /// Metrics that this master will report once it becomes the leader. They exist already, because
@@ -43,8 +47,9 @@ impl Standby {
             ..HistoryLimits::default()
         };
         let view = View::new(history_limits, flags.max_operator_event_stream_subscribers);
-        let state = State::new(flags.zone_owners()).with_initial_network(flags.initial_network());
-        let mut standby = Self { core, state, clock, view, metrics };
+        let state = State::new(flags.zone_owners());
+        let initial_network = flags.initial_network();
+        let mut standby = Self { core, state, initial_network, clock, view, metrics };
         standby.core.load(clock.now(), registry);
         registry.state.values().for_each(|record| standby.state.apply(record));
         standby.update_view();
@@ -86,10 +91,12 @@ impl Standby {
         self,
         term: u64,
         info: v1::MasterInfo,
-    ) -> (Master, State, View, Arc<Metrics>) {
-        let Self { core, mut state, clock, view, metrics } = self;
+    ) -> (Master, FrameworkState, View, Arc<Metrics>) {
+        let Self { core, mut state, initial_network, clock, view, metrics } = self;
         state.lead(clock.now(), &core.cluster_state().counters);
-        (core.lead(clock.now(), term, info), state, view, metrics)
+        let network = Network::new(&mut state, initial_network);
+
+        (core.lead(clock.now(), term, info), FrameworkState::new(state, network), view, metrics)
     }
 
     fn update_view(&mut self) {

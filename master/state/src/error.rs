@@ -57,6 +57,10 @@ pub(crate) fn require(
     is_valid.then_some(()).ok_or(StateError::Invalid { field, rule })
 }
 
-pub(crate) fn at_most(max: usize, unit: &'static str, found: usize) -> Result<(), StateError> {
+/// Checks a count in a call against its limit. `unit` names the counted things, in the plural.
+///
+/// # Errors
+/// `found` exceeds `max`.
+pub fn at_most(max: usize, unit: &'static str, found: usize) -> Result<(), StateError> {
     (found <= max).then_some(()).ok_or(StateError::TooMany { unit, found, max })
 }

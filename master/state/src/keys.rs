@@ -18,13 +18,18 @@ use mezzo_types::{FrameworkId, TaskId};
 
 use crate::error::{StateError, at_most, require};
 
-pub(crate) const NAMES: &str = "name/";
+/// Prefix of the keys from [`name`].
+pub const NAMES: &str = "name/";
 pub(crate) const ZONES: &str = "zone/";
 pub(crate) const REVISION: &str = "revision";
-pub(crate) const NETWORK: &str = "network";
-pub(crate) const SUBNETS: &str = "subnet/";
-pub(crate) const STABLE_ADDRESSES: &str = "stable-address/";
-pub(crate) const TASK_ADDRESSES: &str = "task-address/";
+/// Key of the cluster network's settings.
+pub const NETWORK: &str = "network";
+/// Prefix of the keys from [`subnet`].
+pub const SUBNETS: &str = "subnet/";
+/// Prefix of the keys from [`stable_address`].
+pub const STABLE_ADDRESSES: &str = "stable-address/";
+/// Prefix of the keys from [`task_address`].
+pub const TASK_ADDRESSES: &str = "task-address/";
 
 /// Maximum length of a namespace's name, which is part of each key.
 const NAMESPACE_BYTES_MAX: usize = 128;
@@ -56,7 +61,8 @@ impl<'a> Namespace<'a> {
     }
 }
 
-pub(crate) fn name(framework: &FrameworkId, label: &str) -> String {
+/// Returns the key of a published name. An empty `label` gives the prefix of the framework's names.
+pub fn name(framework: &FrameworkId, label: &str) -> String {
     format!("{NAMES}{}/{label}", escape(framework.as_str()))
 }
 
@@ -64,15 +70,18 @@ pub(crate) fn zone(label: &str) -> String {
     format!("{ZONES}{label}")
 }
 
-pub(crate) fn subnet(first_address: u32) -> String {
+/// Returns the key of an agent's subnet.
+pub fn subnet(first_address: u32) -> String {
     format!("{SUBNETS}{}", Ipv4Addr::from_bits(first_address))
 }
 
-pub(crate) fn stable_address(address: u32) -> String {
+/// Returns the key of a stable address.
+pub fn stable_address(address: u32) -> String {
     format!("{STABLE_ADDRESSES}{}", Ipv4Addr::from_bits(address))
 }
 
-pub(crate) fn task_address(framework: &FrameworkId, task: &TaskId) -> String {
+/// Returns the key of a task's address on the cluster network.
+pub fn task_address(framework: &FrameworkId, task: &TaskId) -> String {
     format!("{TASK_ADDRESSES}{}/{task}", escape(framework.as_str()))
 }
 

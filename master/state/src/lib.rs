@@ -1,5 +1,5 @@
-//! The state that the masters keep for frameworks: a key-value store, leases, DNS names and the
-//! cluster network, without I/O.
+//! The state that the masters keep for frameworks: a key-value store, leases and DNS names, without
+//! I/O.
 //!
 //! Every master has a [`State`] beside its core. A follower feeds it the committed records. The
 //! leader also passes it the calls of frameworks, and carries out the resulting [`Effect`]s. A
@@ -13,21 +13,24 @@
 //! | `entries` | the key-value store |
 //! | `leases` | election and fencing |
 //! | `names` | DNS names: ownership, the index of tasks, published names and lookups |
-//! | `network` | the cluster network: its settings, subnets and stable addresses |
+//! | `cluster_names` | the rules for published names on the cluster network |
+//!
+//! `mezzo-master-network` builds on this crate: it reads the [`Zones`], and keeps its subnets and
+//! addresses in the same [`Records`].
 
+pub mod cluster_names;
 mod entries;
 mod error;
-mod keys;
+pub mod keys;
 mod leases;
 mod names;
-mod network;
 mod records;
 mod state;
 
 #[cfg(test)]
 mod tests;
 
-pub use error::StateError;
-pub use network::{Cluster, Cursor, Feed, NetworkChange, NetworkError, Settings, Watcher};
-pub use records::Effect;
+pub use error::{StateError, at_most};
+pub use names::{CANDIDATES_MAX, INSTANCES_MAX, ZoneOwner, Zones};
+pub use records::{Effect, Records, delete, put};
 pub use state::State;

@@ -5,9 +5,10 @@ mod published;
 mod task_index;
 mod zones;
 
-pub(crate) use instances::{CANDIDATES_MAX, INSTANCES_MAX, lookup};
+pub(crate) use instances::lookup;
+pub use instances::{CANDIDATES_MAX, INSTANCES_MAX};
 pub(crate) use published::{list, publish};
-pub(crate) use zones::{ZoneOwner, Zones};
+pub use zones::{ZoneOwner, Zones};
 
 /// Maximum number of addresses, and of ports, of one instance. Each pair becomes an SRV record.
 const ADDRESSES_MAX: usize = 16;

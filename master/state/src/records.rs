@@ -7,13 +7,14 @@ use mezzo_limits::Budget;
 use mezzo_master_core::{COMMAND_BYTES_MAX, Refusal};
 use mezzo_proto::storage::v1::state_record::Value;
 use mezzo_proto::storage::v1::{NameRecord, PutState, StateRecord};
+use mezzo_proto::v1::master::NetworkSettings;
 use mezzo_proto::v1::state::ClusterName;
 use mezzo_types::Principal;
 use prost::Message;
 
+use crate::cluster_names::claim_bytes;
 use crate::error::{StateError, at_most};
 use crate::keys;
-use crate::network::claim_bytes;
 
 /// Maximum size of one principal's records: 26 KiB for each of 10,000 apps.
 const PRINCIPAL_BYTES_MAX: usize = 256 << 20;
@@ -61,8 +62,9 @@ struct FullDisk {
     written: Budget<(Option<Principal>, Allowance)>,
 }
 
+/// The replicated records by key. A write takes effect in memory at once, and queues an [`Effect`].
 #[derive(Debug, Default)]
-pub(crate) struct Records {
+pub struct Records {
     by_key: BTreeMap<String, StateRecord>,
     bytes: Budget<Option<Principal>>,
     /// Cluster names have their own budget, so that they never keep a scheduler from storing its
@@ -79,11 +81,13 @@ pub(crate) struct Records {
     pub(crate) is_leader: bool,
 }
 
-pub(crate) fn put(key: String, principal: &str, value: Value) -> StateRecord {
+/// Returns the record that sets `key`. `principal` is empty for the master's own records.
+pub fn put(key: String, principal: &str, value: Value) -> StateRecord {
     StateRecord { key, principal: principal.to_owned(), value: Some(value) }
 }
 
-pub(crate) fn delete(key: String) -> StateRecord {
+/// Returns the record that deletes `key`.
+pub fn delete(key: String) -> StateRecord {
     StateRecord { key, ..StateRecord::default() }
 }
 
@@ -92,12 +96,13 @@ impl Records {
         self.by_key.get(key)
     }
 
-    pub(crate) fn value(&self, key: &str) -> Option<&Value> {
+    /// Returns the value under `key`.
+    pub fn value(&self, key: &str) -> Option<&Value> {
         self.get(key)?.value.as_ref()
     }
 
     /// Returns the records whose keys start with `prefix` and are greater than `after`, in order.
-    pub(crate) fn scan<'a>(
+    pub fn scan<'a>(
         &'a self,
         prefix: &'a str,
         after: &str,
@@ -108,12 +113,26 @@ impl Records {
     }
 
     /// Returns the values of the records whose keys start with `prefix`.
-    pub(crate) fn copy_values(&self, prefix: &str) -> Vec<Value> {
+    pub fn copy_values(&self, prefix: &str) -> Vec<Value> {
         self.scan(prefix, "").filter_map(|record| record.value.clone()).collect()
     }
 
-    pub(crate) fn take_changed_names(&mut self) -> BTreeSet<String> {
+    /// Returns the keys of the published names that have changed since the last call.
+    pub fn take_changed_names(&mut self) -> BTreeSet<String> {
         std::mem::take(&mut self.changed_names)
+    }
+
+    /// Returns the settings of the cluster network, or `None` while the network is off.
+    pub fn network_settings(&self) -> Option<&NetworkSettings> {
+        match self.value(keys::NETWORK)? {
+            Value::Network(settings) => Some(settings),
+            _ => None,
+        }
+    }
+
+    /// Returns `Counters.restored_revision`, which is 0 unless the masters were restored.
+    pub fn restored_revision(&self) -> u64 {
+        self.restored_revision
     }
 
     /// Returns the first page of [`scan`](Self::scan), and whether more records follow.
@@ -186,9 +205,17 @@ impl Records {
         Ok(())
     }
 
+    /// Writes a setting that an operator has changed.
+    ///
+    /// # Errors
+    /// The disk is full, or the record is too large.
+    pub fn commit_setting(&mut self, record: StateRecord) -> Result<(), StateError> {
+        self.commit_with(None, "", vec![record])
+    }
+
     /// Writes a record on the master's own behalf, regardless of the limits. Does nothing on a
     /// follower.
-    pub(crate) fn maintain(&mut self, record: StateRecord) {
+    pub fn maintain(&mut self, record: StateRecord) {
         if self.is_leader {
             self.write(PutState { records: vec![record] });
         }

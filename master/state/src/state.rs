@@ -1,13 +1,11 @@
 //! [`State`], and the dispatch of calls to its parts.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use mezzo_master_core::{Refusal, TaskLocation, ViewChange};
-use mezzo_proto::internal::v1::{Instance, LookupRequest, WatchRequest};
+use mezzo_proto::internal::v1::{Instance, LookupRequest};
 use mezzo_proto::storage::v1::{Counters, StateRecord};
-use mezzo_proto::v1::master::{
-    GetNetworkRequest, GetNetworkResponse, NetworkSettings, UpdateNetworkRequest,
-};
 use mezzo_proto::v1::state::call::Call as Kind;
 use mezzo_proto::v1::state::{Call, Entry, Fence, Response};
 use mezzo_types::{FrameworkId, Now, Principal, TaskId};
@@ -17,7 +15,6 @@ use crate::error::StateError;
 use crate::keys::Namespace;
 use crate::leases::{self, Leases};
 use crate::names::{self, Zones};
-use crate::network::{Cluster, Network, NetworkChange, NetworkError, Settings, Watcher};
 use crate::records::{Effect, Records, delete};
 
 /// The keys, leases and DNS names of all frameworks. The default is the empty state of a follower.
@@ -26,7 +23,6 @@ pub struct State {
     records: Records,
     leases: Leases,
     zones: Zones,
-    network: Network,
 }
 
 impl State {
@@ -34,12 +30,6 @@ impl State {
     /// given principal.
     pub fn new(zone_owners: BTreeMap<String, Principal>) -> State {
         State { zones: Zones::new(zone_owners), ..State::default() }
-    }
-
-    /// Sets the cluster network that this master creates if it leads a cluster without one.
-    pub fn with_initial_network(mut self, settings: Option<Settings>) -> State {
-        self.network.initial = settings;
-        self
     }
 
     /// Applies a stored or committed record on a follower.
@@ -50,7 +40,6 @@ impl State {
     /// Follows the core's frameworks and tasks, on followers and on the leader.
     pub fn observe(&mut self, change: &ViewChange) {
         self.zones.observe(&mut self.records, change);
-        self.network.observe(change);
     }
 
     /// Prepares a follower's state to answer calls. `counters` are those of the registry.
@@ -60,7 +49,6 @@ impl State {
         self.records.is_leader = true;
 
         self.zones.remove_orphans(&mut self.records);
-        self.network.lead(&mut self.records);
     }
 
     /// Sets the error with which new data is refused while the disk is full.
@@ -80,7 +68,7 @@ impl State {
         principal: Option<&str>,
         call: Call,
     ) -> Result<Response, StateError> {
-        let Self { records, leases, zones, network } = self;
+        let Self { records, leases, zones } = self;
         let namespace = Namespace::new(principal, &call.namespace)?;
         let rule = "set a field such as 'get', 'write' or 'acquire'";
         let kind = call.call.ok_or(StateError::Invalid { field: "call", rule })?;
@@ -94,7 +82,7 @@ impl State {
         let mut response = Response::default();
         if matches!(kind, Kind::Acquire(_) | Kind::Renew(_)) {
             response.disk_shortage = records.shortage();
-            response.network = network.settings();
+            response.network = records.network_settings().cloned();
         }
         match kind {
             _ if lease.is_none() && (needs_lease || call.epoch != 0) => response.fenced = true,
@@ -129,58 +117,28 @@ impl State {
         leases::stored(&self.records, &namespace).is_some_and(|lease| lease.epoch == fence.epoch)
     }
 
-    /// Returns the instances behind a DNS name. `locate` is
-    /// [`Master::locate_task`](mezzo_master_core::Master::locate_task).
+    /// Returns the instances behind a name in a framework's zone.
+    ///
+    /// `locate` is [`Master::locate_task`](mezzo_master_core::Master::locate_task).
+    /// `is_out_of_reach` returns true if the asking agent cannot reach a task's address on the
+    /// cluster network.
     pub fn lookup<'a>(
         &self,
         request: LookupRequest,
         locate: impl Fn(&FrameworkId, &TaskId) -> Option<TaskLocation<'a>>,
+        is_out_of_reach: impl Fn(&(FrameworkId, TaskId), IpAddr) -> bool,
     ) -> Vec<Instance> {
-        match request.cluster_name.as_str() {
-            "" => names::lookup(&self.records, &self.zones, &self.network, request, &locate),
-            name => self.network.lookup(name),
-        }
+        names::lookup(&self.records, &self.zones, request, &locate, &is_out_of_reach)
     }
 
-    /// Describes the cluster network as of the last [`refresh_network`](Self::refresh_network).
-    pub fn describe_network(
-        &self,
-        cluster: &dyn Cluster,
-        request: &GetNetworkRequest,
-    ) -> GetNetworkResponse {
-        self.network.describe(cluster, request)
+    /// Returns the records, in which the cluster network keeps its own state.
+    pub fn records_mut(&mut self) -> &mut Records {
+        &mut self.records
     }
 
-    /// Enables the cluster network or changes its settings.
-    ///
-    /// # Errors
-    /// A setting is invalid, overlaps an agent's routes, or cannot change now.
-    pub fn update_network(
-        &mut self,
-        cluster: &dyn Cluster,
-        request: &UpdateNetworkRequest,
-    ) -> Result<NetworkSettings, NetworkError> {
-        self.network.update(&mut self.records, cluster, request)
-    }
-
-    /// Takes an agent's description of its machine. The next refresh returns the agent's
-    /// membership.
-    ///
-    /// # Errors
-    /// The caller is not that agent, or the request exceeds a limit.
-    pub fn report_machine(
-        &mut self,
-        cluster: &dyn Cluster,
-        watcher: &Watcher,
-        request: &WatchRequest,
-    ) -> Result<(), NetworkError> {
-        self.network.report(cluster, watcher, request)
-    }
-
-    /// Updates the cluster network after calls and observed changes. Agents may see the returned
-    /// changes once the resulting effects are committed.
-    pub fn refresh_network(&mut self, cluster: &dyn Cluster) -> Vec<NetworkChange> {
-        self.network.refresh(&mut self.records, &self.zones, cluster)
+    /// Like [`records_mut`](Self::records_mut), and also returns the zones.
+    pub fn records_and_zones(&mut self) -> (&mut Records, &Zones) {
+        (&mut self.records, &self.zones)
     }
 
     /// Returns the size of all keys and published names, as the limits count it.

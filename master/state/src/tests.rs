@@ -1,7 +1,6 @@
 //! Tests through the public interface, with a follower that applies the leader's log.
 
 mod names;
-mod network;
 mod store;
 
 use std::time::Duration;

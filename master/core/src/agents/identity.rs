@@ -1,4 +1,4 @@
-//! The facts by which the cluster network (`mezzo-master-state`) recognises an agent and its
+//! The facts by which the cluster network (`mezzo-master-network`) recognises an agent and its
 //! machine.
 
 use std::net::IpAddr;

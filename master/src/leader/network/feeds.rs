@@ -5,7 +5,7 @@ use std::mem::take;
 use std::sync::Arc;
 
 use ipnet::Ipv4Net;
-use mezzo_master_state::{Feed, NetworkChange};
+use mezzo_master_network::{Feed, NetworkChange};
 use mezzo_proto::internal::v1::{Membership, Peer, StableAddress};
 use mezzo_types::{AgentId, Position};
 use tokio::sync::watch;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use mezzo_master_state::Cursor;
+use mezzo_master_network::Cursor;
 use mezzo_proto::internal::v1::{Membership, RoleAddresses, WatchResponse};
 use prost::Message;
 use tokio::sync::watch;

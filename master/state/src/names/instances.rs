@@ -10,23 +10,22 @@ use mezzo_types::{AgentId, BRIDGE_NETWORK, CLUSTER_NETWORK, FrameworkId, PortMap
 
 use super::zones::Zones;
 use super::{ADDRESSES_MAX, PORTS_MAX, published};
-use crate::network::Network;
 use crate::records::Records;
 
 /// Maximum number of instances in an answer. Their SRV records fill about a third of the largest
 /// DNS message.
-pub(crate) const INSTANCES_MAX: usize = 256;
-/// Maximum numbers of frameworks and tasks that one lookup examines, so that it cannot delay the
-/// leader.
+pub const INSTANCES_MAX: usize = 256;
+/// Maximum number of frameworks that one lookup examines, so that it cannot delay the leader.
 const FRAMEWORKS_MAX: usize = 64;
-pub(crate) const CANDIDATES_MAX: usize = 4096;
+/// Maximum number of tasks that one lookup examines, for the same reason.
+pub const CANDIDATES_MAX: usize = 4096;
 
 pub(crate) fn lookup<'a>(
     records: &Records,
     zones: &Zones,
-    network: &Network,
     request: LookupRequest,
     locate: &dyn Fn(&FrameworkId, &TaskId) -> Option<TaskLocation<'a>>,
+    is_out_of_reach: &dyn Fn(&(FrameworkId, TaskId), IpAddr) -> bool,
 ) -> Vec<Instance> {
     let Some((_, owned)) = zones.owner(records, &request.framework) else { return Vec::new() };
     let frameworks = || owned.iter().take(FRAMEWORKS_MAX);
@@ -56,9 +55,7 @@ pub(crate) fn lookup<'a>(
             // Each agent has its own bridge, so other agents reach a bridged task only through its
             // mapped ports.
             BRIDGE_NETWORK => false,
-            CLUSTER_NETWORK => {
-                !network.is_out_of_reach(&asker, &(framework.clone(), id.clone()), address)
-            }
+            CLUSTER_NETWORK => !is_out_of_reach(&(framework.clone(), id.clone()), address),
             _ => true,
         };
         let mut instance =

@@ -10,9 +10,9 @@ use mezzo_types::{FrameworkId, dns_label};
 
 use super::zones::{Framework, Zones};
 use super::{ADDRESSES_MAX, PORTS_MAX};
+use crate::cluster_names::validate_claims;
 use crate::error::{StateError, at_most, require};
 use crate::keys;
-use crate::network::validate_claims;
 use crate::records::{Allowance, Records, delete, put};
 
 /// Maximum number of names in one call, which limits the time for which it occupies the leader.

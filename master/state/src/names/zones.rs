@@ -23,8 +23,9 @@ const RESERVED: [&str; 5] = ["", "leader", "master", "run", "slave"];
 /// The principal of frameworks that neither prove nor claim a principal.
 const ANONYMOUS: &str = "";
 
+/// The frameworks in each zone, and the owners of the zones.
 #[derive(Debug, Default)]
-pub(crate) struct Zones {
+pub struct Zones {
     /// The owners of the bound zones.
     bound: BTreeMap<String, Principal>,
     frameworks: IdMap<FrameworkId, Framework>,
@@ -34,9 +35,9 @@ pub(crate) struct Zones {
 
 /// A zone, and the principal that owns it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ZoneOwner {
-    pub(crate) zone: String,
-    pub(crate) principal: String,
+pub struct ZoneOwner {
+    pub zone: String,
+    pub principal: String,
 }
 
 #[derive(Debug)]
@@ -135,12 +136,13 @@ impl Zones {
         self.frameworks.get(id)
     }
 
-    pub(crate) fn has_framework(&self, id: &FrameworkId) -> bool {
+    /// Returns whether a framework exists and has not completed.
+    pub fn has_framework(&self, id: &FrameworkId) -> bool {
         self.frameworks.contains_key(id)
     }
 
     /// Returns the zone in which a framework may publish names.
-    pub(crate) fn owned_by(&self, records: &Records, id: &FrameworkId) -> Option<ZoneOwner> {
+    pub fn owned_by(&self, records: &Records, id: &FrameworkId) -> Option<ZoneOwner> {
         let zone = &self.frameworks.get(id)?.zone;
         let (principal, owned) = self.owner(records, zone)?;
         owned.contains(id).then(|| ZoneOwner { zone: zone.clone(), principal: principal.clone() })

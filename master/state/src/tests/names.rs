@@ -5,11 +5,11 @@ use mezzo_proto::internal::v1::{Instance, LookupRequest};
 use mezzo_proto::json;
 use mezzo_proto::v1::state::{Name, Port, Publish};
 use mezzo_proto::v1::{self, NetworkInfo, TaskState};
-use mezzo_types::{AgentId, Principal, Resources};
+use mezzo_types::{AgentId, Principal, Resources, TaskId};
 
 use super::*;
 
-pub(super) fn framework(id: &str, name: &str, principal: &str) -> ViewChange {
+fn framework(id: &str, name: &str, principal: &str) -> ViewChange {
     owned_by(FrameworkOwner::Authenticated(Principal::new(principal)), id, name)
 }
 
@@ -81,11 +81,12 @@ impl Masters {
             agent_id: asking_agent.into(),
             ..LookupRequest::default()
         };
-        self.leader.lookup(request, |_, task| {
+        let locate = |_: &_, task: &TaskId| {
             let mut location = location;
             change(task.as_str(), &mut location);
             Some(location)
-        })
+        };
+        self.leader.lookup(request, locate, |_, _| false)
     }
 
     fn task_ids(&self) -> Vec<String> {

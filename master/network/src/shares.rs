@@ -5,11 +5,11 @@
 use std::collections::BTreeMap;
 
 use mezzo_limits::Budget;
+use mezzo_master_state::ZoneOwner;
 use mezzo_proto::internal::v1::StableAddress;
 use mezzo_types::PRIMARY_ZONE;
 
-use super::error::AddressProblem;
-use crate::names::ZoneOwner;
+use crate::error::AddressProblem;
 
 /// Number of backends that fit into an agent's map by default.
 const BACKEND_CAPACITY: usize = 1 << 18;
@@ -17,7 +17,7 @@ const BACKEND_CAPACITY: usize = 1 << 18;
 /// The usage of each principal. A principal may have a quarter of a capacity, and all principals
 /// together half.
 #[derive(Debug, Default)]
-pub(super) struct Shares {
+pub(crate) struct Shares {
     addresses: Budget<String>,
     backends: Budget<String>,
     /// The number of backends at each address that counts.
@@ -26,21 +26,21 @@ pub(super) struct Shares {
 
 impl Shares {
     /// Checks that `owner` may have one more of `capacity` addresses.
-    pub(super) fn check(&self, owner: &ZoneOwner, capacity: usize) -> Result<(), AddressProblem> {
+    pub(crate) fn check(&self, owner: &ZoneOwner, capacity: usize) -> Result<(), AddressProblem> {
         if owner.zone == PRIMARY_ZONE || room(&self.addresses, owner, capacity) > 0 {
             return Ok(());
         }
         Err(AddressProblem::Share { items: "stable addresses", capacity })
     }
 
-    pub(super) fn insert(&mut self, owner: &ZoneOwner, address: u32) {
+    pub(crate) fn insert(&mut self, owner: &ZoneOwner, address: u32) {
         if owner.zone != PRIMARY_ZONE {
             self.addresses.take(&owner.principal, 1);
             self.by_address.insert(address, 0);
         }
     }
 
-    pub(super) fn remove(&mut self, owner: &ZoneOwner, address: u32) {
+    pub(crate) fn remove(&mut self, owner: &ZoneOwner, address: u32) {
         if let Some(backends) = self.by_address.remove(&address) {
             self.addresses.release(&owner.principal, 1);
             self.backends.release(&owner.principal, backends);
@@ -49,7 +49,7 @@ impl Shares {
 
     /// Charges the backends of `entry`, and drops those beyond the share. A port without backends
     /// counts as one backend.
-    pub(super) fn fit(
+    pub(crate) fn fit(
         &mut self,
         owner: &ZoneOwner,
         entry: &mut StableAddress,

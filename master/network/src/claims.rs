@@ -2,41 +2,30 @@
 //! *claim*.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use mezzo_master_state::cluster_names::{all_names, foreign_name, literal_address, task_ids};
+use mezzo_master_state::{Records, ZoneOwner, Zones, keys};
 use mezzo_proto::storage::v1::NameRecord;
 use mezzo_proto::storage::v1::state_record::Value;
 use mezzo_proto::v1::state::ClusterName;
-use mezzo_types::{FrameworkId, STABLE_PORTS_MAX, TaskId, cluster_name_zone};
-use prost::Message;
+use mezzo_types::{FrameworkId, TaskId};
 
-use super::TaskKey;
-use crate::error::{StateError, at_most, require};
-use crate::keys;
-use crate::names::{ZoneOwner, Zones};
-use crate::records::Records;
-
-/// Maximum number of cluster names, including their aliases, in one published name.
-const CLUSTER_NAMES_MAX: usize = 4096;
-/// Maximum number of aliases of one cluster name.
-pub(super) const ALIASES_MAX: usize = 4;
-/// Estimated memory of the index entries for one name, port or task.
-const ENTRY_BYTES: usize = 256;
+use crate::cluster::TaskKey;
 
 #[derive(Debug)]
-pub(super) struct Claim {
-    pub(super) framework: FrameworkId,
-    pub(super) owner: ZoneOwner,
-    pub(super) published: ClusterName,
+pub(crate) struct Claim {
+    pub(crate) framework: FrameworkId,
+    pub(crate) owner: ZoneOwner,
+    pub(crate) published: ClusterName,
 }
 
 impl Claim {
-    pub(super) fn task_key(&self, id: &str) -> TaskKey {
+    pub(crate) fn task_key(&self, id: &str) -> TaskKey {
         (self.framework.clone(), TaskId::from(id))
     }
 
-    pub(super) fn tasks(&self) -> impl Iterator<Item = TaskKey> {
+    pub(crate) fn tasks(&self) -> impl Iterator<Item = TaskKey> {
         task_ids(&self.published).map(|id| self.task_key(id))
     }
 }
@@ -45,7 +34,7 @@ impl Claim {
 type RecordKey = Arc<str>;
 
 #[derive(Debug, Default)]
-pub(super) struct Claims {
+pub(crate) struct Claims {
     by_record: BTreeMap<RecordKey, Vec<Arc<Claim>>>,
     /// Each claim under its name and its aliases, with its record and its position there.
     by_name: BTreeMap<(String, RecordKey, usize), Arc<Claim>>,
@@ -57,23 +46,23 @@ pub(super) struct Claims {
 
 impl Claims {
     /// Returns the claims with this name or alias.
-    pub(super) fn named<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Claim> {
+    pub(crate) fn named<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Claim> {
         let claims = self.by_name.range((name.to_owned(), RecordKey::default(), 0)..);
         claims.map_while(move |((found, ..), claim)| (found == name).then_some(&**claim))
     }
 
-    pub(super) fn of_record(&self, key: &str) -> &[Arc<Claim>] {
+    pub(crate) fn of_record(&self, key: &str) -> &[Arc<Claim>] {
         self.by_record.get(key).map_or(&[], Vec::as_slice)
     }
 
     /// Returns the keys of the records that list a task.
-    pub(super) fn listing<'a>(&'a self, task: &'a TaskKey) -> impl Iterator<Item = &'a str> {
+    pub(crate) fn listing<'a>(&'a self, task: &'a TaskKey) -> impl Iterator<Item = &'a str> {
         let records = self.by_task.range((task.clone(), RecordKey::default())..);
         records.map_while(move |(found, key)| (found == task).then_some(&**key))
     }
 
     /// Returns the keys of the records whose frameworks have gained, lost or changed their zone.
-    pub(super) fn check_owners(&mut self, records: &Records, zones: &Zones) -> Vec<String> {
+    pub(crate) fn check_owners(&mut self, records: &Records, zones: &Zones) -> Vec<String> {
         let mut stale = Vec::new();
         self.publishers.retain(|id, owner| {
             let is_current = zones.has_framework(id) && *owner == zones.owned_by(records, id);
@@ -86,7 +75,7 @@ impl Claims {
     }
 
     /// Reads a record again. Returns its old and its new claims.
-    pub(super) fn reload(
+    pub(crate) fn reload(
         &mut self,
         records: &Records,
         zones: &Zones,
@@ -137,53 +126,7 @@ impl Claims {
     }
 }
 
-/// Checks the cluster names that a framework of `zone` publishes.
-pub(crate) fn validate_claims(claims: &[ClusterName], zone: &str) -> Result<(), StateError> {
-    at_most(CLUSTER_NAMES_MAX, "cluster names", claims.iter().flat_map(all_names).count())?;
-    for claim in claims {
-        if let Some(name) = foreign_name(claim, zone) {
-            // The error must fit into a header of the response.
-            let name = name.chars().take(256).collect();
-            return Err(StateError::ClusterName { name, zone: zone.to_owned() });
-        }
-        at_most(ALIASES_MAX, "aliases for a cluster name", claim.aliases.len())?;
-        at_most(STABLE_PORTS_MAX, "ports for a cluster name", claim.ports.len())?;
-        for port in &claim.ports {
-            let mut numbers = port.backends.iter().map(|backend| backend.port).chain([port.number]);
-            let are_ports = numbers.all(|number| (1..=65_535).contains(&number));
-            require(are_ports, "port", "must be between 1 and 65535")?;
-        }
-    }
-    Ok(())
-}
-
-/// Returns the leader's memory for a claim: the record, its copy and the indexes.
-pub(crate) fn claim_bytes(claim: &ClusterName) -> usize {
-    let entries = all_names(claim).count() + claim.ports.len() + task_ids(claim).count();
-    2 * claim.encoded_len() + entries * ENTRY_BYTES
-}
-
-/// Returns the address that a cluster name spells out.
-pub(super) fn literal_address(name: &str) -> Option<Ipv4Addr> {
-    name.parse().ok()
-}
-
 /// Returns whether a claim asks for a stable address.
-pub(super) fn is_stable(claim: &ClusterName) -> bool {
+pub(crate) fn is_stable(claim: &ClusterName) -> bool {
     claim.stable || literal_address(&claim.name).is_some()
-}
-
-/// Returns a name or alias that is invalid or outside the domains of `zone`.
-fn foreign_name<'a>(claim: &'a ClusterName, zone: &str) -> Option<&'a String> {
-    let own_name = literal_address(&claim.name).is_none().then_some(&claim.name);
-    own_name.into_iter().chain(&claim.aliases).find(|name| cluster_name_zone(name) != Some(zone))
-}
-
-fn all_names(claim: &ClusterName) -> impl Iterator<Item = &String> {
-    std::iter::once(&claim.name).chain(&claim.aliases)
-}
-
-fn task_ids(claim: &ClusterName) -> impl Iterator<Item = &String> {
-    let backends = claim.ports.iter().flat_map(|port| &port.backends);
-    claim.task_ids.iter().chain(backends.map(|backend| &backend.task_id))
 }

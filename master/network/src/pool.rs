@@ -5,13 +5,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The value of `released` while an address is assigned.
-pub(super) const ASSIGNED: u64 = 0;
+pub(crate) const ASSIGNED: u64 = 0;
 /// Number of addresses to try for a key, so that colliding keys cannot delay the leader.
 const PROBES_MAX: u32 = 16;
 
 /// Evenly spaced IPv4 addresses.
 #[derive(Debug)]
-pub(super) struct Pool {
+pub(crate) struct Pool {
     first: u32,
     step: u32,
     count: u32,
@@ -24,27 +24,27 @@ pub(super) struct Pool {
 }
 
 impl Pool {
-    pub(super) fn new(first: u32, step: u32, count: u32) -> Self {
+    pub(crate) fn new(first: u32, step: u32, count: u32) -> Self {
         Self { first, step, count, used: BTreeMap::new(), released: BTreeSet::new(), cursor: 0 }
     }
 
-    pub(super) fn capacity(&self) -> usize {
+    pub(crate) fn capacity(&self) -> usize {
         self.count as usize
     }
 
-    pub(super) fn contains(&self, address: u32) -> bool {
+    pub(crate) fn contains(&self, address: u32) -> bool {
         let offset = address.checked_sub(self.first);
         offset.is_some_and(|offset| {
             offset.is_multiple_of(self.step) && offset / self.step < self.count
         })
     }
 
-    pub(super) fn is_free(&self, address: u32) -> bool {
+    pub(crate) fn is_free(&self, address: u32) -> bool {
         self.contains(address) && self.used.get(&address) != Some(&ASSIGNED)
     }
 
     /// Notes the field `released` of an address' record. Ignores addresses outside the pool.
-    pub(super) fn set(&mut self, address: u32, released: u64) {
+    pub(crate) fn set(&mut self, address: u32, released: u64) {
         if !self.contains(address) {
             return;
         }
@@ -57,14 +57,14 @@ impl Pool {
     }
 
     /// Returns the value of `released` for the next release.
-    pub(super) fn next_release(&self) -> u64 {
+    pub(crate) fn next_release(&self) -> u64 {
         self.released.last().map_or(ASSIGNED, |(released, _)| *released) + 1
     }
 
     /// Skips at least half of the addresses after the last known address, if the registry was ever
     /// restored. The first of them may have been assigned after the backup. Each restore of the
     /// same backup skips another number.
-    pub(super) fn skip_lost(&mut self, restored_revision: u64) {
+    pub(crate) fn skip_lost(&mut self, restored_revision: u64) {
         if restored_revision == 0 {
             return;
         }
@@ -78,7 +78,7 @@ impl Pool {
 
     /// Returns an address that was never assigned, and that depends on `key` rather than on the
     /// order of calls.
-    pub(super) fn unused_for(&self, key: &str) -> Option<u32> {
+    pub(crate) fn unused_for(&self, key: &str) -> Option<u32> {
         // FNV-1a, because the result must be the same in all releases.
         let mut hash = 0x811c_9dc5_u32;
         for byte in key.bytes() {
@@ -92,7 +92,7 @@ impl Pool {
     }
 
     /// Returns an address that was never assigned, or else the address that was released first.
-    pub(super) fn next_free(&mut self) -> Option<u32> {
+    pub(crate) fn next_free(&mut self) -> Option<u32> {
         if self.used.len() == self.capacity() {
             return self.released.first().map(|(_, address)| *address);
         }

@@ -6,7 +6,6 @@ use mezzo_proto::v1::state::{StablePort, TaskPort};
 use mezzo_types::cluster_domain;
 
 use super::*;
-use crate::Cluster;
 
 const DB: &str = "db.mezzo.internal";
 const BOTH: [&str; 2] = ["0>10.0.0.2:0", "0>10.0.4.2:0"];
@@ -28,7 +27,7 @@ fn vip(name: &str, task: &str, port: u32) -> ClusterName {
 }
 
 fn look_up(world: &World, request: LookupRequest) -> Vec<String> {
-    let instances = world.state.lookup(request, |framework, id| world.machines.task(framework, id));
+    let instances = world.network.lookup(&world.state, &world.machines, request);
     instances.into_iter().flat_map(|instance| instance.addresses).collect()
 }
 
@@ -124,7 +123,7 @@ fn framework_has_only_the_names_of_its_zone() {
     }
     world.publish_as("eve", "x", [own.clone()]).unwrap();
     for (name, has_address) in [("other", false), (APPS, false), ("eve", true)] {
-        world.observe(&framework("eve", name, "eve"));
+        world.observe(&framework("eve", name));
         assert_eq!(world.entry(&own.name).is_some(), has_address, "{name}");
         assert_eq!(world.backends(DB), BOTH);
     }

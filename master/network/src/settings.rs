@@ -3,6 +3,7 @@
 use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
+use mezzo_master_state::{Records, at_most, keys, put};
 use mezzo_proto::storage::v1::StateRecord;
 use mezzo_proto::storage::v1::state_record::Value;
 use mezzo_proto::v1::master::{NetworkSettings, UpdateNetworkRequest};
@@ -10,10 +11,7 @@ use mezzo_types::{
     ClusterRange, DEFAULT_TUNNEL_PORT, TUNNEL_PORTS, parse_address_range, ranges_overlap,
 };
 
-use super::NetworkError;
-use crate::error::at_most;
-use crate::keys;
-use crate::records::{Records, put};
+use crate::NetworkError;
 
 /// The stable addresses of a local network. No packet carries a stable address, so reserved
 /// addresses (RFC 1112) will do, and they hide no host of a VPN.
@@ -27,7 +25,7 @@ pub struct Settings {
     /// `None` for a local network.
     tunnel: Option<Tunnel>,
     isolate_roles: bool,
-    pub(super) vip_ranges: Vec<Ipv4Net>,
+    pub(crate) vip_ranges: Vec<Ipv4Net>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,8 +45,8 @@ impl Settings {
         Self { tunnel: Some(Tunnel { range, port }), ..Self::local() }
     }
 
-    pub(super) fn stored(records: &Records) -> Option<Self> {
-        let Some(Value::Network(stored)) = records.value(keys::NETWORK) else { return None };
+    pub(crate) fn stored(records: &Records) -> Option<Self> {
+        let stored = records.network_settings()?;
         let tunnel = match stored.range.as_str() {
             "" => None,
             range => {
@@ -60,7 +58,7 @@ impl Settings {
     }
 
     /// Applies a request to the `old` settings, or to the defaults if it enables the network.
-    pub(super) fn updated(
+    pub(crate) fn updated(
         old: Option<&Self>,
         request: &UpdateNetworkRequest,
     ) -> Result<Self, NetworkError> {
@@ -92,20 +90,20 @@ impl Settings {
         }
     }
 
-    pub(super) fn range(&self) -> Option<ClusterRange> {
+    pub(crate) fn range(&self) -> Option<ClusterRange> {
         Some(self.tunnel?.range)
     }
 
-    pub(super) fn stable_range(&self) -> Ipv4Net {
+    pub(crate) fn stable_range(&self) -> Ipv4Net {
         self.range().map_or(LOCAL_STABLE_RANGE, ClusterRange::stable_range)
     }
 
     /// Returns the ranges in which the network can hide ordinary hosts.
-    pub(super) fn occupied_ranges(&self) -> impl Iterator<Item = Ipv4Net> {
+    pub(crate) fn occupied_ranges(&self) -> impl Iterator<Item = Ipv4Net> {
         self.vip_ranges.iter().copied().chain(self.range().map(ClusterRange::addresses))
     }
 
-    pub(super) fn to_proto(&self) -> NetworkSettings {
+    pub(crate) fn to_proto(&self) -> NetworkSettings {
         NetworkSettings {
             range: self.range().map(|range| range.to_string()).unwrap_or_default(),
             stable_range: self.stable_range().to_string(),
@@ -115,7 +113,7 @@ impl Settings {
         }
     }
 
-    pub(super) fn to_record(&self) -> StateRecord {
+    pub(crate) fn to_record(&self) -> StateRecord {
         put(keys::NETWORK.to_owned(), "", Value::Network(self.to_proto()))
     }
 }

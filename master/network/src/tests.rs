@@ -9,17 +9,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
-use mezzo_master_core::ViewChange;
+use mezzo_master_core::{FrameworkOwner, ViewChange};
+use mezzo_master_state::{Effect, State, StateError};
 use mezzo_proto::internal::v1::{Membership, Peer, StableAddress, WatchRequest};
 use mezzo_proto::storage::v1::{Counters, StateRecord};
 use mezzo_proto::v1::master::{GetNetworkRequest, GetNetworkResponse, UpdateNetworkRequest};
 use mezzo_proto::v1::state::call::Call as Kind;
 use mezzo_proto::v1::state::{Call, ClusterName, Name, Publish};
-use mezzo_types::{AgentId, Now};
+use mezzo_proto::v1::{FrameworkId, FrameworkInfo};
+use mezzo_types::{AgentId, Now, Principal};
 
 use self::machines::{Agent, Machines, Task};
-use super::names::framework;
-use crate::{Effect, NetworkChange, NetworkError, Settings, State, StateError, Watcher};
+use crate::{Network, NetworkChange, NetworkError, Settings, Watcher};
 
 /// Three subnets, and 254 stable addresses in 10.0.15.0/24.
 const RANGE: &str = "10.0.0.0/20";
@@ -38,6 +39,7 @@ struct Heard {
 #[derive(Default)]
 struct World {
     state: State,
+    network: Network,
     machines: Machines,
     log: Vec<StateRecord>,
     counters: Counters,
@@ -63,21 +65,22 @@ impl World {
     }
 
     fn elect(&mut self, settings: Option<Settings>) {
-        self.state = State::default().with_initial_network(settings);
+        self.state = State::default();
         for record in &self.log {
             self.state.apply(record);
         }
         for name in FRAMEWORKS {
-            self.state.observe(&framework(name, name, name));
+            self.state.observe(&framework(name, name));
         }
         self.state.lead(Now::default(), &self.counters);
+        self.network = Network::new(&mut self.state, settings);
         self.heard = Heard::default();
         self.memberships.clear();
         self.end_round();
     }
 
     fn end_round(&mut self) {
-        for change in self.state.refresh_network(&self.machines) {
+        for change in self.network.refresh(&mut self.state, &self.machines) {
             match change {
                 NetworkChange::Membership(agent, value) => set(&mut self.memberships, agent, value),
                 NetworkChange::Peer(subnet, peer) => set(&mut self.heard.peers, subnet, peer),
@@ -94,6 +97,7 @@ impl World {
 
     fn observe(&mut self, change: &ViewChange) {
         self.state.observe(change);
+        self.network.observe(change);
         self.end_round();
     }
 
@@ -107,7 +111,7 @@ impl World {
             Watcher { agent: id.into(), principal: None, peer: Some(agent.address.into()) };
         let request = WatchRequest { address: agent.address.to_bits(), ..request };
         self.set_agent(id, Some(agent));
-        self.state.report_machine(&self.machines, &watcher, &request).unwrap();
+        self.network.report(&self.machines, &watcher, &request).unwrap();
         self.end_round();
         self.memberships[id].subnet.clone()
     }
@@ -146,14 +150,14 @@ impl World {
 
     fn update(&mut self, json: &str) -> Result<(), NetworkError> {
         let request: UpdateNetworkRequest = mezzo_proto::json::from_slice(json.as_bytes()).unwrap();
-        self.state.update_network(&self.machines, &request)?;
+        self.network.update(&mut self.state, &self.machines, &request)?;
         self.end_round();
         Ok(())
     }
 
     fn details(&self) -> GetNetworkResponse {
         let request = GetNetworkRequest { names: Vec::new(), details: true };
-        self.state.describe_network(&self.machines, &request)
+        self.network.describe(&self.machines, &request)
     }
 
     /// Finds a stable address by one of its names, or by its literal form.
@@ -181,6 +185,25 @@ impl World {
 
     fn role_addresses(&self) -> Vec<String> {
         self.heard.roles.keys().map(|(_, address)| text(*address)).collect()
+    }
+}
+
+/// Describes a connected framework whose principal is its id.
+fn framework(id: &str, name: &str) -> ViewChange {
+    let info = FrameworkInfo {
+        id: Some(FrameworkId { value: id.to_owned() }),
+        name: name.to_owned(),
+        ..FrameworkInfo::default()
+    };
+    ViewChange::Framework {
+        info,
+        owner: FrameworkOwner::Authenticated(Principal::new(id)),
+        offer_constraints: Default::default(),
+        connected: true,
+        active: true,
+        recovered: false,
+        registered_unix_ns: 0,
+        reregistered_unix_ns: None,
     }
 }
 

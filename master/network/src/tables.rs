@@ -6,32 +6,31 @@ use std::mem::take;
 use std::sync::Arc;
 
 use mezzo_master_core::ViewChange;
+use mezzo_master_state::{Records, Zones, keys};
 use mezzo_proto::v1::TaskStatus;
 use mezzo_proto::v1::master::ClusterNameStatus;
 
-use super::claims::{Claim, Claims, is_stable};
-use super::endpoints::Endpoints;
-use super::stable::StableAddresses;
-use super::subnets::Subnets;
-use super::{Cluster, NetworkChange, Settings, TaskKey};
-use crate::keys;
-use crate::names::Zones;
-use crate::records::Records;
+use crate::claims::{Claim, Claims, is_stable};
+use crate::cluster::TaskKey;
+use crate::endpoints::Endpoints;
+use crate::stable::StableAddresses;
+use crate::subnets::Subnets;
+use crate::{Cluster, NetworkChange, Settings};
 
 #[derive(Debug)]
-pub(super) struct Tables {
-    pub(super) settings: Settings,
-    pub(super) subnets: Subnets,
-    pub(super) claims: Claims,
-    pub(super) endpoints: Endpoints,
-    pub(super) stable: StableAddresses,
+pub(crate) struct Tables {
+    pub(crate) settings: Settings,
+    pub(crate) subnets: Subnets,
+    pub(crate) claims: Claims,
+    pub(crate) endpoints: Endpoints,
+    pub(crate) stable: StableAddresses,
     /// True until the first refresh has read all published names.
     is_new: bool,
     have_frameworks_changed: bool,
 }
 
 impl Tables {
-    pub(super) fn load(
+    pub(crate) fn load(
         records: &mut Records,
         settings: Settings,
         changes: &mut Vec<NetworkChange>,
@@ -48,7 +47,7 @@ impl Tables {
     }
 
     /// Notes a change of a framework or a task.
-    pub(super) fn observe(&mut self, change: &ViewChange) {
+    pub(crate) fn observe(&mut self, change: &ViewChange) {
         match change {
             ViewChange::Framework { .. } => self.have_frameworks_changed = true,
             ViewChange::FrameworkCompleted { id, .. } => {
@@ -78,7 +77,7 @@ impl Tables {
 
     /// Updates everything but the subnets. `stale_records` are the keys of the changed published
     /// names.
-    pub(super) fn refresh(
+    pub(crate) fn refresh(
         &mut self,
         records: &mut Records,
         zones: &Zones,
@@ -134,7 +133,7 @@ impl Tables {
     }
 
     /// Describes a published name or alias.
-    pub(super) fn name_status(&self, name: &str) -> Option<ClusterNameStatus> {
+    pub(crate) fn name_status(&self, name: &str) -> Option<ClusterNameStatus> {
         let canonical = &self.claims.named(name).next()?.published.name;
         let address = self.stable.get(canonical);
         Some(ClusterNameStatus {

@@ -1,63 +1,27 @@
-//! The cluster network on the leader: subnets, stable addresses, and the addresses of each role.
-//!
-//! Calls and changes of the core only mark agents and tasks as stale. [`Network::refresh`] then
-//! brings their records up to date, and emits the [`NetworkChange`]s for the agents. A new leader
-//! derives all indexes from the records.
-//!
-//! | module | contents |
-//! |---|---|
-//! | `settings` | validation and changes of the settings |
-//! | `cluster` | the facts that come from the core |
-//! | `members` | the reports of the watching agents |
-//! | `subnets`, `stable` | the assignment of subnets and stable addresses, each from a `pool` |
-//! | `shares` | the limits of each principal's addresses and backends |
-//! | `claims` | the index of published cluster names |
-//! | `endpoints` | the addresses and the liveness of tasks |
-//! | `backends` | the tasks behind a name |
-//! | `tables` | all of these for one version of the settings |
-//! | `feed` | the committed changes, which each agent's stream reads at its own pace |
-
-mod backends;
-mod claims;
-mod cluster;
-mod endpoints;
-mod error;
-mod feed;
-mod members;
-mod pool;
-mod settings;
-mod shares;
-mod stable;
-mod subnets;
-mod tables;
+//! [`Network`], which keeps the tables up to date and answers from them.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use ipnet::Ipv4Net;
 use mezzo_master_core::ViewChange;
-use mezzo_proto::internal::v1::{Instance, Membership, Peer, StableAddress, WatchRequest};
+use mezzo_master_state::{Records, State};
+use mezzo_proto::internal::v1::{
+    Instance, LookupRequest, Membership, Peer, StableAddress, WatchRequest,
+};
 use mezzo_proto::v1::master::{
     GetNetworkRequest, GetNetworkResponse, NetworkMachine, NetworkSettings, UpdateNetworkRequest,
 };
-use mezzo_types::{AgentId, FrameworkId, TaskId};
+use mezzo_types::AgentId;
 
-pub(crate) use self::claims::{claim_bytes, validate_claims};
-pub use self::cluster::Cluster;
-pub use self::error::NetworkError;
-use self::error::SubnetProblem;
-pub use self::feed::{Cursor, Feed};
-use self::members::Members;
-pub use self::members::Watcher;
-pub use self::settings::Settings;
-use self::tables::Tables;
-use crate::names::Zones;
-use crate::records::Records;
+use crate::cluster::TaskKey;
+use crate::error::SubnetProblem;
+use crate::members::Members;
+use crate::tables::Tables;
+use crate::{Cluster, NetworkError, Settings, Watcher, backends, subnets};
 
 /// Maximum number of names that wait for an address in one response.
 const WAITING_NAMES_MAX: usize = 100;
-
-type TaskKey = (FrameworkId, TaskId);
 
 /// A change that agents may see once all earlier records are committed. `None` removes the entry.
 #[derive(Debug, Clone, PartialEq)]
@@ -73,11 +37,10 @@ pub enum NetworkChange {
     },
 }
 
+/// The cluster network during one term of a leader. The default is a network that is off.
 #[derive(Debug, Default)]
-pub(crate) struct Network {
-    /// The settings to store if the registry has none.
-    pub(crate) initial: Option<Settings>,
-    /// `None` while the network is off, and on a follower.
+pub struct Network {
+    /// `None` while the network is off.
     tables: Option<Tables>,
     members: Members,
     stale_agents: BTreeSet<AgentId>,
@@ -86,20 +49,23 @@ pub(crate) struct Network {
 }
 
 impl Network {
-    pub(crate) fn lead(&mut self, records: &mut Records) {
+    /// Loads the network of a new leader. If the cluster has no network yet, stores the `initial`
+    /// settings. Call [`State::lead`] first.
+    pub fn new(state: &mut State, initial: Option<Settings>) -> Self {
+        let records = state.records_mut();
+        let mut network = Self::default();
+
         if let Some(stored) = Settings::stored(records) {
-            self.load(records, stored);
-        } else if let Some(initial) = self.initial.take() {
+            network.load(records, stored);
+        } else if let Some(initial) = initial {
             records.maintain(initial.to_record());
-            self.load(records, initial);
+            network.load(records, initial);
         }
+        network
     }
 
-    pub(crate) fn settings(&self) -> Option<NetworkSettings> {
-        Some(self.tables.as_ref()?.settings.to_proto())
-    }
-
-    pub(crate) fn observe(&mut self, change: &ViewChange) {
+    /// Follows the core's agents, frameworks and tasks.
+    pub fn observe(&mut self, change: &ViewChange) {
         let agent = match change {
             ViewChange::Agent { info, .. } => info.id.as_ref().map(AgentId::from),
             ViewChange::AgentRemoved(id) => Some(id.clone()),
@@ -114,7 +80,12 @@ impl Network {
         }
     }
 
-    pub(crate) fn report(
+    /// Takes an agent's description of its machine. The next refresh returns the agent's
+    /// membership.
+    ///
+    /// # Errors
+    /// The caller is not that agent, or the request exceeds a limit.
+    pub fn report(
         &mut self,
         cluster: &dyn Cluster,
         watcher: &Watcher,
@@ -125,9 +96,13 @@ impl Network {
         Ok(())
     }
 
-    pub(crate) fn update(
+    /// Enables the network or changes its settings.
+    ///
+    /// # Errors
+    /// A setting is invalid, overlaps an agent's routes, or cannot change now.
+    pub fn update(
         &mut self,
-        records: &mut Records,
+        state: &mut State,
         cluster: &dyn Cluster,
         request: &UpdateNetworkRequest,
     ) -> Result<NetworkSettings, NetworkError> {
@@ -146,7 +121,8 @@ impl Network {
         if !request.force {
             self.members.check_routes(cluster, old, &new)?;
         }
-        records.commit_with(None, "", vec![new.to_record()])?;
+        let records = state.records_mut();
+        records.commit_setting(new.to_record())?;
         self.load(records, new);
         Ok(response)
     }
@@ -158,13 +134,10 @@ impl Network {
         self.tables = Some(tables);
     }
 
-    /// Updates everything that is stale, and returns the changes.
-    pub(crate) fn refresh(
-        &mut self,
-        records: &mut Records,
-        zones: &Zones,
-        cluster: &dyn Cluster,
-    ) -> Vec<NetworkChange> {
+    /// Updates everything that is stale, and returns the changes. Agents may see them once the
+    /// resulting effects of `state` are committed.
+    pub fn refresh(&mut self, state: &mut State, cluster: &dyn Cluster) -> Vec<NetworkChange> {
+        let (records, zones) = state.records_and_zones();
         let changed_names = records.take_changed_names();
         let mut changes = std::mem::take(&mut self.changes);
         while let Some(agent) = self.stale_agents.pop_first() {
@@ -200,15 +173,29 @@ impl Network {
         }
     }
 
-    /// Returns the instances behind a cluster name.
-    pub(crate) fn lookup(&self, name: &str) -> Vec<Instance> {
+    /// Returns the instances behind a cluster name, or behind a name in a framework's zone.
+    pub fn lookup(
+        &self,
+        state: &State,
+        cluster: &dyn Cluster,
+        request: LookupRequest,
+    ) -> Vec<Instance> {
+        if request.cluster_name.is_empty() {
+            let asker = AgentId::from(request.agent_id.as_str());
+            return state.lookup(
+                request,
+                |framework, task| cluster.task(framework, task),
+                |task, address| self.is_out_of_reach(&asker, task, address),
+            );
+        }
+
         let Some(Tables { claims, endpoints, .. }) = &self.tables else { return Vec::new() };
-        backends::instances(claims.named(name), endpoints)
+        backends::instances(claims.named(&request.cluster_name), endpoints)
     }
 
     /// Returns whether `address` belongs to a task on the cluster network, and `agent` has no
     /// tunnel that leads there.
-    pub(crate) fn is_out_of_reach(&self, agent: &AgentId, task: &TaskKey, address: IpAddr) -> bool {
+    fn is_out_of_reach(&self, agent: &AgentId, task: &TaskKey, address: IpAddr) -> bool {
         let Some(Tables { settings, subnets, endpoints, .. }) = &self.tables else { return false };
         // An agent keeps its routes during a failover, so the lack of a report is no sign of
         // trouble.
@@ -221,7 +208,8 @@ impl Network {
             && (address.is_ipv6() || !has_tunnel)
     }
 
-    pub(crate) fn describe(
+    /// Describes the network as of the last [`refresh`](Self::refresh).
+    pub fn describe(
         &self,
         cluster: &dyn Cluster,
         request: &GetNetworkRequest,
@@ -234,7 +222,7 @@ impl Network {
             machines = self.machines(cluster);
         }
         let names = names.into_iter().filter_map(|name| tables.name_status(name)).collect();
-        GetNetworkResponse { settings: self.settings(), names, machines }
+        GetNetworkResponse { settings: Some(tables.settings.to_proto()), names, machines }
     }
 
     fn machines(&self, cluster: &dyn Cluster) -> Vec<NetworkMachine> {

@@ -8,22 +8,21 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
+use mezzo_master_state::cluster_names::literal_address;
+use mezzo_master_state::{Records, ZoneOwner, delete, keys, put};
 use mezzo_proto::internal::v1::StableAddress;
 use mezzo_proto::storage::v1::StableAddressRecord;
 use mezzo_proto::storage::v1::state_record::Value;
 
-use super::claims::{Claim, literal_address};
-use super::endpoints::Endpoints;
-use super::error::AddressProblem;
-use super::pool::{ASSIGNED, Pool};
-use super::shares::Shares;
-use super::{NetworkChange, Settings, backends};
-use crate::keys;
-use crate::names::ZoneOwner;
-use crate::records::{Records, delete, put};
+use crate::claims::Claim;
+use crate::endpoints::Endpoints;
+use crate::error::AddressProblem;
+use crate::pool::{ASSIGNED, Pool};
+use crate::shares::Shares;
+use crate::{NetworkChange, Settings, backends};
 
 #[derive(Debug)]
-pub(super) struct StableAddresses {
+pub(crate) struct StableAddresses {
     pool: Pool,
     vip_ranges: Vec<Ipv4Net>,
     assigned: BTreeMap<String, (u32, ZoneOwner)>,
@@ -35,7 +34,7 @@ pub(super) struct StableAddresses {
 
 impl StableAddresses {
     /// Indexes the records, and deletes those that the settings no longer allow.
-    pub(super) fn load(
+    pub(crate) fn load(
         records: &mut Records,
         settings: &Settings,
         changes: &mut Vec<NetworkChange>,
@@ -67,25 +66,25 @@ impl StableAddresses {
     }
 
     /// Returns the names that have addresses.
-    pub(super) fn names(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn names(&self) -> impl Iterator<Item = &String> {
         self.assigned.keys()
     }
 
     /// Returns the names with a problem.
-    pub(super) fn waiting(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn waiting(&self) -> impl Iterator<Item = &String> {
         self.problems.keys()
     }
 
-    pub(super) fn get(&self, name: &str) -> Option<Ipv4Addr> {
+    pub(crate) fn get(&self, name: &str) -> Option<Ipv4Addr> {
         self.assigned.get(name).map(|(address, _)| Ipv4Addr::from_bits(*address))
     }
 
-    pub(super) fn problem(&self, name: &str) -> Option<&AddressProblem> {
+    pub(crate) fn problem(&self, name: &str) -> Option<&AddressProblem> {
         self.problems.get(name)
     }
 
     /// Releases the address of `name` if its owner has no claim left, and returns that address.
-    pub(super) fn release_unclaimed(
+    pub(crate) fn release_unclaimed(
         &mut self,
         records: &mut Records,
         name: &str,
@@ -106,7 +105,7 @@ impl StableAddresses {
     }
 
     /// Gives a claimed name an address unless it has one, and returns the agents' entry for it.
-    pub(super) fn refresh(
+    pub(crate) fn refresh(
         &mut self,
         records: &mut Records,
         name: &str,

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::Ipv4Net;
+use mezzo_master_state::at_most;
 use mezzo_proto::internal::v1::WatchRequest;
 use mezzo_proto::v1::master::NetworkMachine;
 use mezzo_types::{AgentId, FOLLOWED_ROLES_MAX, REPORTED_ROUTES_MAX, route_conflicts};
 
-use super::{Cluster, NetworkError, Settings};
-use crate::error::at_most;
+use crate::{Cluster, NetworkError, Settings};
 
 /// Length to which the master cuts a reported problem.
 const PROBLEM_BYTES_MAX: usize = 512;
@@ -27,18 +27,18 @@ pub struct Watcher {
 
 /// An agent's latest [`WatchRequest`].
 #[derive(Debug)]
-pub(super) struct Member {
-    pub(super) address: Ipv4Addr,
-    pub(super) mtu: u32,
+pub(crate) struct Member {
+    pub(crate) address: Ipv4Addr,
+    pub(crate) mtu: u32,
     /// The subnet of the agent's bridge, which may differ from the assigned subnet.
-    pub(super) subnet: Option<Ipv4Net>,
-    pub(super) problem: String,
+    pub(crate) subnet: Option<Ipv4Net>,
+    pub(crate) problem: String,
     routes: Vec<Ipv4Net>,
 }
 
 impl Member {
     /// Completes the master's description of the machine.
-    pub(super) fn describe(&self, machine: &mut NetworkMachine) {
+    pub(crate) fn describe(&self, machine: &mut NetworkMachine) {
         machine.address = self.address.to_string();
         machine.mtu = self.mtu;
         if machine.problem.is_empty() {
@@ -54,20 +54,20 @@ impl Member {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Members {
+pub(crate) struct Members {
     by_agent: BTreeMap<AgentId, Member>,
 }
 
 impl Members {
-    pub(super) fn get(&self, agent: &AgentId) -> Option<&Member> {
+    pub(crate) fn get(&self, agent: &AgentId) -> Option<&Member> {
         self.by_agent.get(agent)
     }
 
-    pub(super) fn agents(&self) -> impl Iterator<Item = &AgentId> {
+    pub(crate) fn agents(&self) -> impl Iterator<Item = &AgentId> {
         self.by_agent.keys()
     }
 
-    pub(super) fn report(
+    pub(crate) fn report(
         &mut self,
         cluster: &dyn Cluster,
         watcher: &Watcher,
@@ -101,14 +101,14 @@ impl Members {
 
     /// Forgets the report of an agent that is no longer connected. Returns whether there was such a
     /// report.
-    pub(super) fn remove_disconnected(&mut self, cluster: &dyn Cluster, id: &AgentId) -> bool {
+    pub(crate) fn remove_disconnected(&mut self, cluster: &dyn Cluster, id: &AgentId) -> bool {
         let is_connected = cluster.agent(id).is_some_and(|agent| agent.is_connected);
         !is_connected && self.by_agent.remove(id).is_some()
     }
 
     /// Checks the ranges that the `new` settings add against the routes and the address of each
     /// agent.
-    pub(super) fn check_routes(
+    pub(crate) fn check_routes(
         &self,
         cluster: &dyn Cluster,
         old: Option<&Settings>,

@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
+use mezzo_master_state::cluster_names::{ALIASES_MAX, literal_address};
+use mezzo_master_state::{CANDIDATES_MAX, INSTANCES_MAX};
 use mezzo_proto::internal::v1::{Backend, Instance, PortBackends, StableAddress};
 use mezzo_types::{STABLE_BACKENDS_MAX, STABLE_PORTS_MAX};
 
-use super::claims::{ALIASES_MAX, Claim, literal_address};
-use super::endpoints::{Endpoint, Endpoints};
-use crate::names::{CANDIDATES_MAX, INSTANCES_MAX};
+use crate::claims::Claim;
+use crate::endpoints::{Endpoint, Endpoints};
 
 /// The port of the entry for all other ports, and of the backends that keep the client's port.
 const ANY_PORT: u32 = 0;
@@ -34,7 +35,7 @@ impl Candidates {
 }
 
 /// Merges the claims of `name`.
-pub(super) fn stable_address(
+pub(crate) fn stable_address(
     name: &str,
     address: u32,
     claims: &[&Claim],
@@ -70,7 +71,7 @@ pub(super) fn stable_address(
 }
 
 /// Returns the addresses of the running tasks.
-pub(super) fn instances<'a>(
+pub(crate) fn instances<'a>(
     claims: impl Iterator<Item = &'a Claim>,
     endpoints: &Endpoints,
 ) -> Vec<Instance> {

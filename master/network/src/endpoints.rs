@@ -11,32 +11,32 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use mezzo_limits::Budget;
 use mezzo_master_core::TaskLocation;
+use mezzo_master_state::{Records, delete, keys, put};
 use mezzo_proto::storage::v1::TaskAddressRecord;
 use mezzo_proto::storage::v1::state_record::Value;
 use mezzo_proto::v1::{NetworkInfo, TaskState, TaskStatus};
 use mezzo_types::{AgentId, CLUSTER_NETWORK, FrameworkId, TaskId, is_cluster_network, is_terminal};
 
-use super::claims::Claims;
-use super::subnets::Subnets;
-use super::{Cluster, NetworkChange, TaskKey};
-use crate::keys;
-use crate::records::{Records, delete, put};
+use crate::claims::Claims;
+use crate::cluster::TaskKey;
+use crate::subnets::Subnets;
+use crate::{Cluster, NetworkChange};
 
 /// The place at which a running task accepts connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Endpoint {
-    pub(super) address: Ipv4Addr,
+pub(crate) struct Endpoint {
+    pub(crate) address: Ipv4Addr,
     /// False if `address` belongs to the task's host.
-    pub(super) is_own: bool,
+    pub(crate) is_own: bool,
     /// True if the task's agent is suspect or unreachable.
-    pub(super) is_doubted: bool,
+    pub(crate) is_doubted: bool,
 }
 
 /// A role, and the address of a task of that role.
 type RoleAddress = (String, Ipv4Addr);
 
 #[derive(Debug, Default)]
-pub(super) struct Endpoints {
+pub(crate) struct Endpoints {
     /// The agent of each followed task, and the task's endpoint while it runs.
     followed: BTreeMap<TaskKey, (AgentId, Option<Endpoint>)>,
     by_agent: BTreeSet<(AgentId, TaskKey)>,
@@ -49,7 +49,7 @@ pub(super) struct Endpoints {
 
 impl Endpoints {
     /// Indexes the records, and marks their tasks as stale.
-    pub(super) fn load(records: &Records, changes: &mut Vec<NetworkChange>) -> Self {
+    pub(crate) fn load(records: &Records, changes: &mut Vec<NetworkChange>) -> Self {
         let mut endpoints = Self::default();
         for value in records.copy_values(keys::TASK_ADDRESSES) {
             let Value::TaskAddress(record) = value else { continue };
@@ -60,44 +60,44 @@ impl Endpoints {
         endpoints
     }
 
-    pub(super) fn get(&self, task: &TaskKey) -> Option<Endpoint> {
+    pub(crate) fn get(&self, task: &TaskKey) -> Option<Endpoint> {
         self.followed.get(task)?.1
     }
 
-    pub(super) fn has_address(&self, task: &TaskKey) -> bool {
+    pub(crate) fn has_address(&self, task: &TaskKey) -> bool {
         self.addresses.contains_key(task)
     }
 
     /// Returns the number of tasks on the cluster network.
-    pub(super) fn address_count(&self) -> usize {
+    pub(crate) fn address_count(&self) -> usize {
         self.addresses.len()
     }
 
-    pub(super) fn mark(&mut self, task: TaskKey) {
+    pub(crate) fn mark(&mut self, task: TaskKey) {
         self.stale.insert(task);
     }
 
     /// Returns whether a change of a task matters, even if no claim lists the task.
-    pub(super) fn concerns(&self, task: &TaskKey, status: Option<&TaskStatus>) -> bool {
+    pub(crate) fn concerns(&self, task: &TaskKey, status: Option<&TaskStatus>) -> bool {
         let container = status.and_then(|status| status.container_status.as_ref());
         self.followed.contains_key(task)
             || container
                 .is_some_and(|container| cluster_network(&container.network_infos).is_some())
     }
 
-    pub(super) fn mark_agent(&mut self, agent: &AgentId) {
+    pub(crate) fn mark_agent(&mut self, agent: &AgentId) {
         let tasks = self.by_agent.range((agent.clone(), ("".into(), "".into()))..);
         self.stale.extend(tasks.map_while(|(found, task)| (found == agent).then(|| task.clone())));
     }
 
-    pub(super) fn mark_framework(&mut self, framework: &FrameworkId) {
+    pub(crate) fn mark_framework(&mut self, framework: &FrameworkId) {
         let tasks = self.followed.range((framework.clone(), TaskId::from(""))..);
         self.stale
             .extend(tasks.map_while(|(task, _)| (task.0 == *framework).then(|| task.clone())));
     }
 
     /// Updates the stale tasks. Returns those whose endpoints have changed.
-    pub(super) fn refresh(
+    pub(crate) fn refresh(
         &mut self,
         records: &mut Records,
         cluster: &dyn Cluster,

@@ -71,7 +71,7 @@ fn agent_speaks_only_for_itself() {
     for (agent, principal, host) in [("a", "agent", 2), ("a", "other", 1), ("b", "agent", 1)] {
         let peer = Some(Agent::on(host).address.into());
         let watcher = Watcher { agent: agent.into(), principal: Some(principal.to_owned()), peer };
-        let result = world.state.report_machine(&world.machines, &watcher, &holding(""));
+        let result = world.network.report(&world.machines, &watcher, &holding(""));
         assert_eq!(result, Err(NetworkError::NotRegistered));
     }
 }

@@ -3,6 +3,9 @@
 use mezzo_master_core::{AgentIdentity, Master, TaskLocation};
 use mezzo_types::{AgentId, FrameworkId, TaskId};
 
+/// Identifies a task in the cluster.
+pub(crate) type TaskKey = (FrameworkId, TaskId);
+
 /// Read access to the leader's agents and tasks.
 pub trait Cluster {
     /// Returns an agent that is neither gone nor removed.

@@ -9,17 +9,16 @@ use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
 use mezzo_master_core::AgentIdentity;
+use mezzo_master_state::{Records, delete, keys, put};
 use mezzo_proto::internal::v1::Peer;
 use mezzo_proto::storage::v1::SubnetRecord;
 use mezzo_proto::storage::v1::state_record::Value;
 use mezzo_types::{AgentId, ClusterRange};
 
-use super::error::SubnetProblem;
-use super::members::Member;
-use super::pool::{ASSIGNED, Pool};
-use super::{Cluster, NetworkChange};
-use crate::keys;
-use crate::records::{Records, delete, put};
+use crate::error::SubnetProblem;
+use crate::members::Member;
+use crate::pool::{ASSIGNED, Pool};
+use crate::{Cluster, NetworkChange};
 
 /// Maximum number of subnets for one host name, so that one machine cannot use up the range.
 const HOST_SUBNETS_MAX: usize = 16;
@@ -28,7 +27,7 @@ const HOST_SUBNETS_MAX: usize = 16;
 const MTU_MIN: u32 = 1280;
 
 #[derive(Debug)]
-pub(super) struct Subnets {
+pub(crate) struct Subnets {
     /// `None` for a local network, which has no subnets to assign.
     range: Option<ClusterRange>,
     pool: Pool,
@@ -41,7 +40,7 @@ pub(super) struct Subnets {
 
 impl Subnets {
     /// Indexes the records, and deletes those outside the range.
-    pub(super) fn load(
+    pub(crate) fn load(
         records: &mut Records,
         range: Option<ClusterRange>,
         changes: &mut Vec<NetworkChange>,
@@ -64,29 +63,29 @@ impl Subnets {
                 changes.push(NetworkChange::Peer(to_net(record.subnet), None));
             }
         }
-        subnets.pool.skip_lost(records.restored_revision);
+        subnets.pool.skip_lost(records.restored_revision());
         subnets
     }
 
-    pub(super) fn agents(&self) -> impl Iterator<Item = &AgentId> {
+    pub(crate) fn agents(&self) -> impl Iterator<Item = &AgentId> {
         self.assigned.keys()
     }
 
-    pub(super) fn of(&self, agent: &AgentId) -> Option<Ipv4Net> {
+    pub(crate) fn of(&self, agent: &AgentId) -> Option<Ipv4Net> {
         self.assigned.get(agent).copied().map(to_net)
     }
 
-    pub(super) fn problem(&self, agent: &AgentId) -> Option<&SubnetProblem> {
+    pub(crate) fn problem(&self, agent: &AgentId) -> Option<&SubnetProblem> {
         self.waiting.get(agent)
     }
 
     /// Returns whether `agent` may give `address` to a task.
-    pub(super) fn owns(&self, agent: &AgentId, address: Ipv4Addr) -> bool {
+    pub(crate) fn owns(&self, agent: &AgentId, address: Ipv4Addr) -> bool {
         self.range.is_none() || self.of(agent).is_some_and(|subnet| subnet.contains(&address))
     }
 
     /// Assigns, updates or releases an agent's subnet. Returns the other agents that this affects.
-    pub(super) fn refresh(
+    pub(crate) fn refresh(
         &mut self,
         records: &mut Records,
         cluster: &dyn Cluster,
@@ -213,7 +212,7 @@ impl Subnets {
 }
 
 /// Returns whether an agent may be on another machine than the master.
-pub(super) fn is_remote(agent: &AgentIdentity) -> bool {
+pub(crate) fn is_remote(agent: &AgentIdentity) -> bool {
     agent.peer.is_some_and(|peer| !peer.is_loopback())
 }
 

@@ -4,9 +4,8 @@ use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
 use mezzo_master_core::{Refusal, RefusalKind};
+use mezzo_master_state::StateError;
 use mezzo_types::{AddressRangeError, ClusterRange, TUNNEL_PORTS};
-
-use crate::StateError;
 
 /// A refused call on the cluster network. It has changed nothing.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -51,7 +50,7 @@ impl From<NetworkError> for Refusal {
 
 /// The reason why the master cannot connect an agent to the network.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(super) enum SubnetProblem {
+pub(crate) enum SubnetProblem {
     #[error("the agent is not connected")]
     Disconnected,
     #[error("the agent has not asked for the cluster network; upgrade the agent")]
@@ -81,7 +80,7 @@ pub(super) enum SubnetProblem {
 
 /// The reason why a name lacks its stable address, or some of its backends.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(super) enum AddressProblem {
+pub(crate) enum AddressProblem {
     #[error(
         "the address is outside the allowed ranges; an administrator can allow it with `mezzo \
          cluster network set --vip-ranges`"
