@@ -15,6 +15,7 @@
 //! 8. *Portable client*: see [`portability`].
 //! 9. *Released features*: see [`features`].
 //! 10. *One test build*: see [`test_features`].
+//! 11. *Independent router*: the router's crates depend on no crate of the app scheduler.
 
 mod features;
 mod portability;
@@ -43,6 +44,7 @@ const PURE: &[&str] = &[
     "mezzo-agent-container",
     "mezzo-agent-core",
     "mezzo-apps-model",
+    "mezzo-router-protocol",
     "mezzo-services-core",
 ];
 
@@ -272,6 +274,11 @@ impl Workspace {
                 "xtask must not depend on product crates, but depends on {dependency}"
             ));
         }
+        if name.starts_with("mezzo-router") && dependency.starts_with("mezzo-apps") {
+            return Some(format!(
+                "{name} must not depend on {dependency}; move shared types to router/protocol"
+            ));
+        }
         if STANDALONE.contains(&dependency) {
             return Some(format!("{dependency} is a standalone tool, but {name} depends on it"));
         }
@@ -359,6 +366,7 @@ mod tests {
             ("mezzo-master", "mezzo-agent-core", "not part of the agent"),
             ("mezzo-agent", "mezzo-master", "not part of the master"),
             ("mezzo-types", "mezzo-master-core", "not part of the master"),
+            ("mezzo-router-daemon", "mezzo-apps-model", "move shared types"),
             ("mezzo-apps", "mezzo-master-state", "not part of the master"),
             ("mezzo-toolkit", "mezzo-agent-core", "not part of the agent"),
             ("mezzo-master", "rocksdb", "only mezzo-store may"),

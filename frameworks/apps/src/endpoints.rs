@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use mezzo_apps_core::{AgentProfile, Instance, Scheduler};
-use mezzo_apps_model::routing::{Endpoint, Endpoints, Rule, Update};
 use mezzo_apps_model::{App, PathId, RouteKey};
+use mezzo_router_protocol::{Endpoint, Endpoints, Rule, Timeout, Update};
 use mezzo_scheduler_shell::join_host_port;
 
 /// Describes the current state of an app.
@@ -31,13 +31,13 @@ pub(crate) fn update_for_routers(core: &Scheduler, id: &PathId) -> Update {
         return Update::App(of_routes(core, id));
     }
     if !core.is_held(id) {
-        return Update::Removed { id: id.clone() };
+        return Update::Removed { id: id.into() };
     }
     let mut addresses = BTreeSet::new();
     for (agent, ports) in core.strays(id) {
         addresses.extend(ports.iter().map(|port| host_address(agent, *port)));
     }
-    Update::Undefined { id: id.clone(), addresses }
+    Update::Undefined { id: id.into(), addresses }
 }
 
 /// Returns the published routes of an app, and their suspect backends.
@@ -45,7 +45,7 @@ pub(crate) fn of_routes(core: &Scheduler, id: &PathId) -> Endpoints {
     let suspects =
         core.instances(id).filter(|instance| instance.is_suspect() && instance.is_routed());
     let suspects = suspects.flat_map(addresses).flatten().collect();
-    Endpoints { suspects, ..Endpoints::new(id.clone(), rules(core, id)) }
+    Endpoints { suspects, ..Endpoints::new(id.into(), rules(core, id)) }
 }
 
 /// Returns the published routes of an app with their backends.
@@ -58,7 +58,7 @@ pub(crate) fn rules(core: &Scheduler, id: &PathId) -> Vec<Rule> {
     let mut rules = Vec::from_iter(routes.iter().map(|route| Rule {
         key: route.key(),
         protocol: route.protocol,
-        timeout: route.timeout,
+        timeout: route.timeout.map(|seconds| Timeout(seconds.0)),
         backends: Vec::new(),
     }));
     let mut by_version = BTreeMap::new();

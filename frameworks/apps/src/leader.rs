@@ -16,7 +16,7 @@ use futures::StreamExt;
 use mezzo_access::SchedulerLeader;
 use mezzo_apps_core::{Effect, Input, InstanceId};
 use mezzo_apps_model::PathId;
-use mezzo_apps_model::routing::{KEEP_ALIVE, Update};
+use mezzo_router_protocol::{KEEP_ALIVE, Update};
 use mezzo_scheduler_shell::{Framework, ShellError, Term, get_from_leader};
 use mezzo_sdk::state::{Entry, StateError};
 use mezzo_sdk::v1::framework_info::capability::Type as Capability;

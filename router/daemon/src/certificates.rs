@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use mezzo_apps_model::certificates::CertificateSet;
 use mezzo_router::{Certificate, InvalidCertificate, Router};
+use mezzo_router_protocol::CertificateSet;
 use mezzo_telemetry::chain;
 use parking_lot::Mutex;
 

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use futures::FutureExt;
 use futures::future::ready;
-use mezzo_apps_model::certificates::CHALLENGES_PATH;
 use mezzo_limits::{Rate, TokenBucket};
 use mezzo_router::Challenges;
+use mezzo_router_protocol::CHALLENGES_PATH;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::timeout;

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_access::Identity;
-use mezzo_apps_model::routing::RouterInfo;
 use mezzo_router::{Config, Protocol, Router};
+use mezzo_router_protocol::RouterInfo;
 use mezzo_telemetry::Metrics;
 use parking_lot::Mutex;
 use tokio::sync::watch;

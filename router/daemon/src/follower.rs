@@ -5,8 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use mezzo_access::Identity;
-use mezzo_apps_model::certificates::{CertificateFeed, CertificateSet};
-use mezzo_apps_model::routing::{CONFIRMATION, ROUTER_STREAM, Update};
+use mezzo_router_protocol::{CONFIRMATION, CertificateFeed, CertificateSet, ROUTER_STREAM, Update};
 use mezzo_telemetry::chain;
 use tokio::time::{Instant, sleep};
 

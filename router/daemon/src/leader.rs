@@ -10,7 +10,7 @@ use http::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
 use http::{Method, Request, StatusCode};
 use hyper::client::conn::http1::SendRequest;
 use mezzo_access::{Identity, SchedulerKind, SchedulerLeader, Sender, dial};
-use mezzo_apps_model::routing::KEEP_ALIVE;
+use mezzo_router_protocol::KEEP_ALIVE;
 use mezzo_sdk::{ConnectError, OperatorError};
 use serde_json::Value;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt};

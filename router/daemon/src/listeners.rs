@@ -5,9 +5,8 @@ use std::io;
 use std::mem::take;
 use std::net::{IpAddr, SocketAddr, TcpListener};
 
-use mezzo_apps_model::RouteKey;
-use mezzo_apps_model::routing::RouteProblem;
 use mezzo_router::{Listening, Protocol, Router};
+use mezzo_router_protocol::{RouteKey, RouteProblem};
 
 use crate::Sockets;
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use mezzo_apps_model::routing::{RouteProblem, RouterInfo};
 use mezzo_router::{Limits, Router};
+use mezzo_router_protocol::{RouteProblem, RouterInfo};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 

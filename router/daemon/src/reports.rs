@@ -4,11 +4,10 @@
 use std::convert::Infallible;
 
 use http::Method;
-use mezzo_apps_model::RouteKey;
-use mezzo_apps_model::routing::{
-    Checkpoint, REPORT_INTERVAL, REPORTS_PATH, Report, RouteTraffic, Traffic,
-};
 use mezzo_router::{Activity, RouteKey as TableKey};
+use mezzo_router_protocol::{
+    Checkpoint, REPORT_INTERVAL, REPORTS_PATH, Report, RouteKey, RouteTraffic, Traffic,
+};
 use mezzo_telemetry::chain;
 use parking_lot::Mutex;
 use serde_json::json;
@@ -128,8 +127,8 @@ fn next_report(node: &Node) -> Report {
 
 #[cfg(test)]
 mod tests {
-    use mezzo_apps_model::routing::LATENCY_BOUNDS_MS;
     use mezzo_router::LATENCY_BOUNDS;
+    use mezzo_router_protocol::LATENCY_BOUNDS_MS;
 
     #[test]
     fn router_counts_latencies_in_the_buckets_of_reports() {

@@ -4,9 +4,8 @@ mod table;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mezzo_apps_model::routing::{Rule, Update, WakeState};
-use mezzo_apps_model::{PathId, RouteKey};
 use mezzo_router::Router;
+use mezzo_router_protocol::{AppId, RouteKey, Rule, Update, WakeState};
 use serde::{Deserialize, Serialize};
 
 use self::table::Table;
@@ -39,9 +38,9 @@ impl AppRoutes {
 
 pub(crate) struct Routes {
     /// The routes that the leader has named.
-    current: BTreeMap<PathId, AppRoutes>,
+    current: BTreeMap<AppId, AppRoutes>,
     /// After a restore of the masters, the earlier backends that the leader cannot judge yet.
-    unverified: Option<BTreeMap<PathId, AppRoutes>>,
+    unverified: Option<BTreeMap<AppId, AppRoutes>>,
     snapshot: Option<Snapshot>,
     /// The routes of both kinds.
     pub(crate) table: Table,
@@ -50,12 +49,12 @@ pub(crate) struct Routes {
 /// The part of a stream before [`Update::Synced`].
 #[derive(Default)]
 struct Snapshot {
-    apps: BTreeSet<PathId>,
+    apps: BTreeSet<AppId>,
     is_recovering: bool,
 }
 
 impl Routes {
-    pub(crate) fn new(router: Router, stored: BTreeMap<PathId, AppRoutes>) -> Self {
+    pub(crate) fn new(router: Router, stored: BTreeMap<AppId, AppRoutes>) -> Self {
         let table = Table::new(router);
         let mut routes = Self { current: BTreeMap::new(), unverified: None, snapshot: None, table };
         for (id, app) in stored {
@@ -100,7 +99,7 @@ impl Routes {
         self.table.version() != version
     }
 
-    fn set(&mut self, id: &PathId, app: AppRoutes) {
+    fn set(&mut self, id: &AppId, app: AppRoutes) {
         if let Some(snapshot) = &mut self.snapshot {
             snapshot.apps.insert(id.clone());
         }
@@ -145,7 +144,7 @@ impl Routes {
     }
 
     /// Serves the current and the unverified backends of an app.
-    fn publish(&mut self, id: &PathId) {
+    fn publish(&mut self, id: &AppId) {
         let mut app = self.current.get(id).cloned().unwrap_or_default();
         let unverified = self.unverified.as_ref().and_then(|apps| apps.get(id));
         for old in unverified.into_iter().flat_map(|unverified| &unverified.rules) {
@@ -169,21 +168,28 @@ fn host_of(backend: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use mezzo_apps_model::Route;
-    use mezzo_apps_model::routing::Endpoints;
     use mezzo_router::Config;
+    use mezzo_router_protocol::{Endpoints, RouteProtocol};
 
     use super::*;
 
-    fn start(stored: BTreeMap<PathId, AppRoutes>) -> Routes {
+    fn start(stored: BTreeMap<AppId, AppRoutes>) -> Routes {
         Routes::new(Router::start(Config::default()).unwrap(), stored)
     }
 
-    fn app(id: &str, url: &str, backends: &[&str]) -> Update {
-        let route: Route = url.parse().unwrap();
+    fn app(id: &str, key: RouteKey, backends: &[&str]) -> Update {
+        let protocol = match key {
+            RouteKey::Http { .. } => RouteProtocol::Http,
+            RouteKey::Tcp { .. } => RouteProtocol::Tcp,
+        };
         let backends = backends.iter().map(|backend| (*backend).to_owned()).collect();
-        let rule = Rule { key: route.key(), protocol: route.protocol, timeout: None, backends };
-        Update::App(Endpoints::new(id.parse().unwrap(), vec![rule]))
+
+        let rule = Rule { key, protocol, timeout: None, backends };
+        Update::App(Endpoints::new(id.into(), vec![rule]))
+    }
+
+    fn site() -> RouteKey {
+        RouteKey::Http { host: "web.test".to_owned(), path: String::new() }
     }
 
     fn served(routes: &Routes) -> Vec<&String> {
@@ -200,32 +206,32 @@ mod tests {
     #[test]
     fn keeps_backends_after_a_restore_until_their_hosts_are_verified() {
         let mut routes = start(BTreeMap::new());
-        routes.apply(&app("/web", "web.test", &["a:1", "a:2", "b:1", "c:1"]));
+        routes.apply(&app("/web", site(), &["a:1", "a:2", "b:1", "c:1"]));
         reconnect(&mut routes, &[Update::Recovering]);
         let mut routes = start(routes.table.apps().clone());
         reconnect(&mut routes, &[Update::Recovering]);
         assert_eq!(served(&routes), ["a:1", "a:2", "b:1", "c:1"]);
 
-        let id = "/web".parse().unwrap();
+        let id = "/web".into();
         routes.apply(&Update::Undefined { id, addresses: ["a:2".to_owned()].into() });
         routes.apply(&Update::Verified { hosts: ["a".to_owned()].into() });
         assert_eq!(served(&routes), ["a:2", "b:1", "c:1"]);
 
-        routes.apply(&app("/web", "web.test", &["b:1"]));
-        routes.apply(&app("/web", "web.test", &["d:1"]));
+        routes.apply(&app("/web", site(), &["b:1"]));
+        routes.apply(&app("/web", site(), &["d:1"]));
         assert_eq!(served(&routes), ["d:1", "c:1"]);
-        reconnect(&mut routes, &[app("/web", "web.test", &["d:1"])]);
+        reconnect(&mut routes, &[app("/web", site(), &["d:1"])]);
         assert_eq!(served(&routes), ["d:1"]);
     }
 
     #[test]
     fn removes_apps_that_were_deleted_during_an_outage() {
         let mut routes = start(BTreeMap::new());
-        let kept = app("/blue", "web.test", &["a:1"]);
+        let kept = app("/blue", site(), &["a:1"]);
         assert!(routes.apply(&kept));
         assert!(!routes.apply(&kept));
-        routes.apply(&app("/green", "web.test", &["a:2"]));
-        routes.apply(&app("/db", "tcp://:5432", &["a:3"]));
+        routes.apply(&app("/green", site(), &["a:2"]));
+        routes.apply(&app("/db", RouteKey::Tcp { port: 5432 }, &["a:3"]));
         assert_eq!(routes.table.tcp_ports(), BTreeSet::from([5432]));
         reconnect(&mut routes, &[kept]);
         assert_eq!(served(&routes), ["a:1"]);
@@ -236,7 +242,7 @@ mod tests {
     fn reports_refused_route_until_it_is_corrected() {
         let mut routes = start(BTreeMap::new());
         for (backend, problems) in [("no port", 1), ("a:1", 0)] {
-            routes.apply(&app("/web", "web.test", &[backend]));
+            routes.apply(&app("/web", site(), &[backend]));
             assert_eq!(routes.table.problems().count(), problems);
         }
     }

@@ -10,9 +10,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use mezzo_apps_model::PathId;
-use mezzo_apps_model::certificates::CertificateSet;
 use mezzo_atomic_file::Draft;
+use mezzo_router_protocol::{AppId, CertificateSet};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
@@ -31,7 +30,7 @@ const WRITE_INTERVAL: Duration = Duration::from_secs(1);
 /// The content of the file. The next release must be able to read it.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Stored {
-    pub(crate) apps: BTreeMap<PathId, AppRoutes>,
+    pub(crate) apps: BTreeMap<AppId, AppRoutes>,
     #[serde(default)]
     pub(crate) certificates: CertificateSet,
 }

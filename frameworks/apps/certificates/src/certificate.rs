@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mezzo_apps_model::Timestamp;
-use mezzo_apps_model::certificates::Pem;
+use mezzo_router_protocol::Pem;
 use mezzo_types::certificate_name_matches;
 use serde::{Deserialize, Serialize};
 

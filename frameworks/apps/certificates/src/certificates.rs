@@ -6,8 +6,9 @@ mod status;
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use mezzo_apps_model::certificates::{AcmeSettings, CertificateSet, CertificateUpdate};
+use mezzo_apps_model::certificates::AcmeSettings;
 use mezzo_apps_model::{PathId, Route, Timestamp};
+use mezzo_router_protocol::{CertificateSet, CertificateUpdate};
 
 use crate::acme::Acme;
 use crate::copies::Copies;

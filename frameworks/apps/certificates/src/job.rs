@@ -1,6 +1,6 @@
 //! Work for the shell, and its results.
 
-use mezzo_apps_model::certificates::{Challenge, Pem};
+use mezzo_router_protocol::{Challenge, Pem};
 use serde::{Deserialize, Serialize};
 
 use crate::{Account, Certificate, SecretCopy, SecretId};

@@ -6,8 +6,9 @@ mod secrets;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mezzo_apps_model::certificates::{AcmeSettings, CertificateState, Challenge};
+use mezzo_apps_model::certificates::{AcmeSettings, CertificateState};
 use mezzo_apps_model::{Route, Timestamp};
+use mezzo_router_protocol::Challenge;
 
 use crate::*;
 

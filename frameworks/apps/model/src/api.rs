@@ -36,8 +36,8 @@
 //! | `GET /traffic/ID` | [`TrafficHistory`](crate::routing::TrafficHistory) |
 //! | `GET /routers` | List of [`RouterStatus`](crate::routing::RouterStatus) |
 //! | `GET /router/settings`, `PUT /router/settings?tcpPorts=RANGES` | [`RouterSettings`](crate::routing::RouterSettings) |
-//! | `POST /router/reports` with [`Report`](crate::routing::Report) | 204; only for routers |
-//! | `GET /endpoints` | Server-sent events with [`Update`](crate::routing::Update)s |
+//! | `POST /router/reports` with [`Report`](mezzo_router_protocol::Report) | 204; only for routers |
+//! | `GET /endpoints` | Server-sent events with [`Update`](mezzo_router_protocol::Update)s |
 //! | `GET /traefik` | The routes, for the HTTP provider of Traefik 3 |
 //! | `GET /changes` | Server-sent events without content. An event follows every change of these responses |
 

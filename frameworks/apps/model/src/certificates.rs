@@ -1,17 +1,10 @@
-//! The certificates of routes: the ACME settings, the state of each host, and the routers' private
-//! stream.
-
-mod feed;
+//! The certificates of routes: the ACME settings, and the state of each host.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::feed::{CertificateFeed, CertificateSet, CertificateUpdate, Challenge, Pem};
 use crate::Timestamp;
-
-/// Path below which a router asks for the answer to a challenge: `PATH/TOKEN?host=HOST`.
-pub const CHALLENGES_PATH: &str = "/mezzo/v1/router/challenges";
 
 /// The certificate authority, and the hosts for which the scheduler may order certificates.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -68,6 +68,7 @@ pub use haproxy::{IgnoredLabel, LabelRoutes};
 pub use host_name::is_host_name;
 pub use invalid::{Detail, Invalid};
 pub use job::{Job, Overlap, Schedule};
+pub use mezzo_router_protocol::{RouteKey, RouteProtocol};
 pub use names::AppNames;
 pub use network::{AllowFrom, Network, NetworkMode, Port, PortDefinition, PortMapping, Protocol};
 pub use parser::{
@@ -82,7 +83,7 @@ pub use pod::{
 pub use process::{
     Artifact, EnvValue, ExecutorResources, Limit, ResourceLimits, Secret, SecretRef,
 };
-pub use route::{Route, RouteKey, RouteProtocol, RouteUrlError};
+pub use route::{Route, RouteUrlError};
 pub use secrets::{MissingSecret, referenced_service, role_flag};
 pub use spare::NoSpares;
 pub use strategy::{

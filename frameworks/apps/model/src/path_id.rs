@@ -4,6 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use mezzo_router_protocol::AppId;
 use serde::{Deserialize, Serialize};
 
 /// Maximum length of an id. The ids of tasks and executors add up to 71 bytes, and must be valid
@@ -166,6 +167,12 @@ impl TryFrom<String> for PathId {
 impl From<PathId> for String {
     fn from(id: PathId) -> String {
         id.as_str().to_owned()
+    }
+}
+
+impl From<&PathId> for AppId {
+    fn from(id: &PathId) -> AppId {
+        AppId::from(id.as_str())
     }
 }
 

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use mezzo_router_protocol::{RouteKey, RouteProtocol};
 use serde::{Deserialize, Serialize};
 
 use crate::Seconds;
@@ -23,7 +24,7 @@ pub struct Route {
     /// Position of the target in [`App::ports`](crate::App::ports).
     pub port_index: usize,
     #[serde(skip_serializing_if = "RouteProtocol::is_http")]
-    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    #[cfg_attr(test, ts(as = "Option<crate::typescript::RouteProtocol>", optional))]
     pub protocol: RouteProtocol,
     /// Prefix of whole segments, such as `/api`. Empty for all paths.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -38,64 +39,6 @@ pub struct Route {
     /// Time for which a request may make no progress. `None` for the router's default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timeout: Option<Seconds>,
-}
-
-/// The protocol of a [`Route`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(ts_rs::TS))]
-#[serde(rename_all = "camelCase")]
-pub enum RouteProtocol {
-    #[default]
-    Http,
-    /// Requests without TLS are redirected.
-    Https,
-    /// HTTP/2 with or without TLS. The app gets HTTP/2 without TLS.
-    Grpc,
-    Tcp,
-}
-
-impl RouteProtocol {
-    /// Returns the scheme of a route's URL.
-    pub fn scheme(self) -> &'static str {
-        match self {
-            RouteProtocol::Http => "http",
-            RouteProtocol::Https => "https",
-            RouteProtocol::Grpc => "grpc",
-            RouteProtocol::Tcp => "tcp",
-        }
-    }
-
-    /// Returns whether the route's host should get a certificate.
-    pub fn uses_tls(self) -> bool {
-        matches!(self, RouteProtocol::Https | RouteProtocol::Grpc)
-    }
-
-    fn is_http(&self) -> bool {
-        *self == RouteProtocol::Http
-    }
-}
-
-/// The traffic that a route matches. Apps whose routes have the same key share that traffic.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(untagged)]
-pub enum RouteKey {
-    /// Requests of all protocols but TCP. `path` is empty for the whole host.
-    Http {
-        host: String,
-        path: String,
-    },
-    Tcp {
-        port: u16,
-    },
-}
-
-impl fmt::Display for RouteKey {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            RouteKey::Http { host, path } => write!(formatter, "{host}{path}"),
-            RouteKey::Tcp { port } => write!(formatter, ":{port}"),
-        }
-    }
 }
 
 impl Route {

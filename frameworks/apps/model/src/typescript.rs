@@ -4,6 +4,11 @@ use mezzo_tests_typescript::Declarations;
 
 use crate::{DeploymentPlan, Detail, api, routing};
 
+/// Stands for [`crate::RouteProtocol`], whose crate does not derive `TS`.
+#[derive(ts_rs::TS)]
+#[ts(type = r#""http" | "https" | "grpc" | "tcp""#)]
+pub(crate) struct RouteProtocol;
+
 #[test]
 fn generated_file_is_current() {
     Declarations::default()

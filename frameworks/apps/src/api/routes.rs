@@ -8,10 +8,11 @@ use http::{HeaderMap, StatusCode};
 use mezzo_apps_core::Command;
 use mezzo_apps_model::Invalid;
 use mezzo_apps_model::routing::{
-    Overview, PortRanges, PortRangesError, RESERVED_PORTS, Report, RouterSettings,
+    Overview, PortRanges, PortRangesError, RESERVED_PORTS, RouterSettings,
 };
 use mezzo_authorization::Action;
 use mezzo_http_server::read_body;
+use mezzo_router_protocol::Report;
 use tokio::time::Instant;
 
 use super::{ApiError, Call, Reply, response};

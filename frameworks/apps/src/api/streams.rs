@@ -5,9 +5,8 @@ use std::collections::BTreeSet;
 use axum::response::IntoResponse;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use mezzo_apps_model::PathId;
-use mezzo_apps_model::certificates::CertificateSet;
-use mezzo_apps_model::routing::Update;
 use mezzo_authorization::Action;
+use mezzo_router_protocol::{CertificateSet, Update};
 use serde_json::json;
 
 use super::response::EVENT_STREAM;

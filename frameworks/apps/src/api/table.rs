@@ -2,8 +2,8 @@
 //! which axum's router cannot express.
 
 use http::Method;
-use mezzo_apps_model::routing::{ENDPOINTS_PATH, REPORTS_PATH};
 use mezzo_http_server::percent_decoded;
+use mezzo_router_protocol::{ENDPOINTS_PATH, REPORTS_PATH};
 
 use self::Handler::{Explain, Read, Stream, Write};
 use super::{

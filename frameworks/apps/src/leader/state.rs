@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use mezzo_apps_certificates::Certificates;
 use mezzo_apps_core::{Config, Input, RestoreError, Scheduler};
-use mezzo_apps_model::routing::{PortRanges, RouterSettings, Update, WakeState};
+use mezzo_apps_model::routing::{PortRanges, RouterSettings};
 use mezzo_apps_model::{PathId, Route, Settings};
+use mezzo_router_protocol::{Update, WakeState};
 use mezzo_scheduler_shell::{Clock, Term, join_host_port};
 use mezzo_sdk::state::{Entry, StateError};
 use mezzo_sdk::{Event, v1};

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use mezzo_apps_core::Input;
-use mezzo_apps_model::routing::{Update, WakeState};
 use mezzo_apps_model::{PathId, Timestamp};
+use mezzo_router_protocol::{Update, WakeState};
 use tokio::time::Instant;
 
 use super::State;

@@ -5,8 +5,8 @@ mod load;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use mezzo_apps_model::routing::{Checkpoint, REPORT_INTERVAL, Report, RouterInfo};
 use mezzo_apps_model::{PathId, RouteKey};
+use mezzo_router_protocol::{Checkpoint, REPORT_INTERVAL, Report, RouterInfo};
 use tokio::time::Instant;
 
 use super::traffic::Counters;

@@ -3,9 +3,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use mezzo_apps_model::routing::{
-    LATENCY_BOUNDS_MS, LatencyCounts, RouteTraffic, Traffic, TrafficHistory, TrafficSample,
-};
+use mezzo_apps_model::routing::{TrafficHistory, TrafficSample};
+use mezzo_router_protocol::{LATENCY_BOUNDS_MS, LatencyCounts, RouteTraffic, Traffic};
 
 const INTERVAL_SECS: u64 = 10;
 /// Number of complete intervals that are kept: 15 minutes. Longer histories belong in Prometheus.

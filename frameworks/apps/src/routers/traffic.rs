@@ -3,8 +3,9 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
-use mezzo_apps_model::routing::{RouteTraffic, Traffic, TrafficHistory};
+use mezzo_apps_model::routing::TrafficHistory;
 use mezzo_apps_model::{PathId, RouteKey};
+use mezzo_router_protocol::{RouteTraffic, Traffic};
 use tokio::time::Instant;
 
 use super::history::History;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use mezzo_apps_certificates::{Certificates, Job, Outcome, RECORD_PREFIX};
 use mezzo_apps_model::Timestamp;
-use mezzo_apps_model::certificates::CertificateUpdate;
+use mezzo_router_protocol::CertificateUpdate;
 use mezzo_scheduler_shell::Term;
 use mezzo_sdk::Master;
 use mezzo_sdk::state::{Batch, Entry, StateError};

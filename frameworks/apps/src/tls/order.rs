@@ -7,7 +7,7 @@ use instant_acme::{
     RetryPolicy,
 };
 use mezzo_apps_certificates::{Account, Certificate, Order, Outcome};
-use mezzo_apps_model::certificates::Challenge;
+use mezzo_router_protocol::Challenge;
 use mezzo_telemetry::chain;
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
 use tokio::time::timeout;

@@ -5,8 +5,9 @@ use std::net::{IpAddr, SocketAddr};
 
 use mezzo_apps_model::api::AppRoute;
 use mezzo_apps_model::certificates::{CertificateState, CertificateStatus};
-use mezzo_apps_model::routing::{Report, RouteStatus, RouterInfo, RouterStatus, Traffic};
+use mezzo_apps_model::routing::{RouteStatus, RouterStatus};
 use mezzo_apps_model::{PathId, Route, RouteKey, RouteProtocol};
+use mezzo_router_protocol::{Report, RouterInfo, Traffic};
 use mezzo_scheduler_shell::join_host_port;
 use tokio::time::Instant;
 

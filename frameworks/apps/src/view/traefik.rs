@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mezzo_apps_model::routing::{Endpoints, Rule};
 use mezzo_apps_model::{RouteKey, RouteProtocol};
+use mezzo_router_protocol::{Endpoints, Rule};
 use serde_json::{Value, json};
 
 const REDIRECT: &str = "redirect-to-https";

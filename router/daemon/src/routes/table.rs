@@ -3,18 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::FutureExt;
-use mezzo_apps_model::routing::{RouteProblem, WakeState};
-use mezzo_apps_model::{PathId, RouteKey, RouteProtocol};
 use mezzo_router::{InvalidRoute, OnDemand, Route, RouteKey as TableKey, Router};
+use mezzo_router_protocol::{AppId, RouteKey, RouteProblem, RouteProtocol, WakeState};
 use tokio::task::unconstrained;
 
 use super::AppRoutes;
 
 pub(crate) struct Table {
     router: Router,
-    apps: BTreeMap<PathId, AppRoutes>,
+    apps: BTreeMap<AppId, AppRoutes>,
     /// The apps that have each route.
-    owners: BTreeMap<RouteKey, BTreeSet<PathId>>,
+    owners: BTreeMap<RouteKey, BTreeSet<AppId>>,
     /// The backends that have left an app's routes, and may still have requests.
     retired: BTreeSet<String>,
     refused: BTreeMap<RouteKey, InvalidRoute>,
@@ -38,7 +37,7 @@ impl Table {
         self.version
     }
 
-    pub(crate) fn apps(&self) -> &BTreeMap<PathId, AppRoutes> {
+    pub(crate) fn apps(&self) -> &BTreeMap<AppId, AppRoutes> {
         &self.apps
     }
 
@@ -47,7 +46,7 @@ impl Table {
     }
 
     /// Replaces the routes of an app.
-    pub(super) fn set(&mut self, id: &PathId, app: AppRoutes) {
+    pub(super) fn set(&mut self, id: &AppId, app: AppRoutes) {
         if self.apps.get(id).map_or(app.rules.is_empty(), |old| *old == app) {
             return;
         }

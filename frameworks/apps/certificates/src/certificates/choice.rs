@@ -2,7 +2,7 @@
 //! if it covers more.
 
 use mezzo_apps_model::Timestamp;
-use mezzo_apps_model::certificates::CertificateSet;
+use mezzo_router_protocol::CertificateSet;
 
 use super::Certificates;
 use crate::demand::Need;

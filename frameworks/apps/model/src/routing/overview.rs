@@ -1,8 +1,8 @@
 //! The state of routes and routers, as `mezzo routes` shows it.
 
+use mezzo_router_protocol::{RouterInfo, Traffic};
 use serde::{Deserialize, Serialize};
 
-use super::{RouterInfo, Traffic};
 use crate::certificates::CertificateStatus;
 use crate::{PathId, RouteKey};
 

@@ -66,7 +66,7 @@ impl Fleet {
 #[cfg(test)]
 mod tests {
     use mezzo_apps_model::RouteKey;
-    use mezzo_apps_model::routing::{Report, RouteTraffic, RouterInfo, Traffic};
+    use mezzo_router_protocol::{Report, RouteTraffic, RouterInfo, Traffic};
 
     use super::super::SILENCE_MAX;
     use super::*;

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::certificates::CertificateUpdate;
-use crate::{PathId, RouteKey, RouteProtocol, Seconds};
+use crate::{AppId, CertificateUpdate, RouteKey, RouteProtocol, Timeout};
 
 /// Path of the stream of [`Update`]s.
 pub const ENDPOINTS_PATH: &str = "/mezzo/v1/endpoints";
@@ -29,11 +28,11 @@ pub enum Update {
     /// Replaces the endpoints of an app.
     App(Endpoints),
     Removed {
-        id: PathId,
+        id: AppId,
     },
     /// All apps that existed at the start of the stream have been sent.
     Synced,
-    /// Asks a router to send a [`Report`](super::Report) as soon as it has applied the updates so
+    /// Asks a router to send a [`Report`](crate::Report) as soon as it has applied the updates so
     /// far.
     Checkpoint(Checkpoint),
     /// The masters were restored from a backup. The current backends stay until `Verified` names
@@ -48,7 +47,7 @@ pub enum Update {
     /// The app has tasks, but no definition. Its routes keep the backends that have these
     /// addresses.
     Undefined {
-        id: PathId,
+        id: AppId,
         addresses: BTreeSet<String>,
     },
     /// Only routers get these events, and only over TLS or loopback, because the events contain
@@ -72,7 +71,7 @@ pub struct Checkpoint {
 /// The routes and instances of an app.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Endpoints {
-    pub id: PathId,
+    pub id: AppId,
     /// The backends by host name, only of the HTTP routes without a path. Other load balancers read
     /// this field, and a router of 0.2 refuses an event without it.
     pub routes: BTreeMap<String, Vec<String>>,
@@ -105,7 +104,7 @@ pub enum WakeState {
 
 impl Endpoints {
     /// Describes an app with these routes, and without suspects or instances.
-    pub fn new(id: PathId, rules: Vec<Rule>) -> Endpoints {
+    pub fn new(id: AppId, rules: Vec<Rule>) -> Endpoints {
         let mut routes = BTreeMap::new();
         for rule in &rules {
             if let RouteKey::Http { host, path } = &rule.key
@@ -133,7 +132,7 @@ pub struct Rule {
     pub key: RouteKey,
     pub protocol: RouteProtocol,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub timeout: Option<Seconds>,
+    pub timeout: Option<Timeout>,
     /// The `host:port` of the ready and the suspect instances.
     pub backends: Vec<String>,
 }
@@ -158,12 +157,13 @@ mod tests {
     use serde_json::{from_value, json};
 
     use super::*;
-    use crate::Route;
 
-    fn rule(url: &str) -> Rule {
-        let route: Route = url.parse().unwrap();
-        let backends = vec!["a:1".to_owned()];
-        Rule { key: route.key(), protocol: route.protocol, timeout: None, backends }
+    fn http(host: &str, path: &str) -> RouteKey {
+        RouteKey::Http { host: host.to_owned(), path: path.to_owned() }
+    }
+
+    fn rule(protocol: RouteProtocol, key: RouteKey) -> Rule {
+        Rule { key, protocol, timeout: None, backends: vec!["a:1".to_owned()] }
     }
 
     #[test]
@@ -173,8 +173,15 @@ mod tests {
 
     #[test]
     fn routes_lists_only_plain_routes_of_whole_hosts() {
-        let rules = ["web", "api/v1", "https://shop", "grpc://rpc", "tcp://:1"].map(rule);
-        let update = Update::App(Endpoints::new("/web".parse().unwrap(), rules.into()));
+        let rules = vec![
+            rule(RouteProtocol::Http, http("web", "")),
+            rule(RouteProtocol::Http, http("api", "/v1")),
+            rule(RouteProtocol::Https, http("shop", "")),
+            rule(RouteProtocol::Grpc, http("rpc", "")),
+            rule(RouteProtocol::Tcp, RouteKey::Tcp { port: 1 }),
+        ];
+
+        let update = Update::App(Endpoints::new("/web".into(), rules));
         assert_eq!(json!(update)["routes"], json!({ "web": ["a:1"] }));
         assert_eq!(from_value::<Update>(json!(update)).unwrap(), update);
     }

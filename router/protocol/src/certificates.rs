@@ -7,6 +7,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+/// Path below which a router asks for the answer to a challenge: `PATH/TOKEN?host=HOST`.
+pub const CHALLENGES_PATH: &str = "/mezzo/v1/router/challenges";
+
 /// PEM text that includes a private key. `Debug` hides the text. Cheap to clone.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "String", into = "String")]

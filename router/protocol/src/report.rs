@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::Checkpoint;
-use crate::RouteKey;
+use crate::{Checkpoint, RouteKey};
 
 /// Path to which a router posts its [`Report`]s, one at a time.
 pub const REPORTS_PATH: &str = "/mezzo/v1/router/reports";
