@@ -168,7 +168,8 @@ pub(crate) enum Command {
     Agent(Box<daemon::agent::Flags>),
     /// Start the app scheduler, which keeps apps running and serves Marathon's API.
     #[cfg(feature = "daemons")]
-    Marathon(Box<daemon::schedulers::AppFlags>),
+    #[command(alias = "marathon")]
+    AppScheduler(Box<daemon::schedulers::AppFlags>),
     /// Start the service scheduler, which operates stateful services.
     #[cfg(feature = "daemons")]
     ServiceScheduler(Box<daemon::schedulers::ServiceFlags>),
@@ -308,7 +309,7 @@ impl Command {
             Self::Log(command) => matches!(command, LogCommand::Backup { work_dir: None, .. }),
             #[cfg(feature = "daemons")]
             Self::Agent(_)
-            | Self::Marathon(_)
+            | Self::AppScheduler(_)
             | Self::ServiceScheduler(_)
             | Self::Router(_)
             | Self::Dev(_)

@@ -3,7 +3,7 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `master`, `agent`, `schedulers` | `mezzo master`, `mezzo agent`, `mezzo marathon`, `mezzo service-scheduler` |
+//! | `master`, `agent`, `schedulers` | `mezzo master`, `mezzo agent`, `mezzo app-scheduler`, `mezzo service-scheduler` |
 //! | `router` | `mezzo router`, and the worker process that finishes its requests |
 //! | `dev`, `dev_ports`, `rootless` | `mezzo dev`, all daemons in one process |
 //! | `signals`, `variables` | signal handling, and environment variables for flags |
@@ -102,7 +102,7 @@ fn is_daemon(command: &Command) -> bool {
         command,
         Command::Master(_)
             | Command::Agent(_)
-            | Command::Marathon(_)
+            | Command::AppScheduler(_)
             | Command::ServiceScheduler(_)
             | Command::Router(_)
             | Command::Dev(_)
@@ -130,7 +130,7 @@ fn lower_oom_score(command: &Command) {
         return;
     }
     let wanted = match command {
-        Command::Marathon(_) | Command::ServiceScheduler(_) | Command::Router(_) => {
+        Command::AppScheduler(_) | Command::ServiceScheduler(_) | Command::Router(_) => {
             SCHEDULER_OOM_SCORE
         }
         _ => DAEMON_OOM_SCORE,

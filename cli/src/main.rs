@@ -112,7 +112,7 @@ async fn dispatch(arguments: Arguments, matches: &ArgMatches) -> Result<u8, Fail
         #[cfg(feature = "daemons")]
         Command::Agent(flags) => daemon::agent::run(&global, *flags).await,
         #[cfg(feature = "daemons")]
-        Command::Marathon(flags) => daemon::schedulers::run_apps(&global, *flags).await,
+        Command::AppScheduler(flags) => daemon::schedulers::run_apps(&global, *flags).await,
         #[cfg(feature = "daemons")]
         Command::ServiceScheduler(flags) => daemon::schedulers::run_services(&global, *flags).await,
         #[cfg(feature = "daemons")]

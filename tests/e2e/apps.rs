@@ -1,4 +1,4 @@
-//! Apps: `mezzo marathon` with real masters, agents and clients.
+//! Apps: `mezzo app-scheduler` with real masters, agents and clients.
 
 mod access;
 mod autoscaling;

@@ -201,7 +201,7 @@ fn daemons_end_with_a_killed_supervisor_and_tasks_survive() -> Result<()> {
     wait_for(&machine, "agents", 1, "active")?;
     machine.run(&words("run --detach --name nap -- sleep 1000"))?;
     wait_for(&machine, "ps", 1, "RUNNING")?;
-    let daemons = ["master", "agent", "router", "marathon", "service-scheduler"]
+    let daemons = ["master", "agent", "router", "app-scheduler", "service-scheduler"]
         .map(|name| machine.pid(name).unwrap());
     machine.signal(Signal::SIGKILL)?;
     for pid in daemons {

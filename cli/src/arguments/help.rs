@@ -18,7 +18,7 @@ const GROUPS: &[(&str, &[&str])] = &[
         &["drain", "deactivate", "reactivate", "maintenance", "mark-agent-gone", "log"],
     ),
     ("Access", &["login", "context", "users", "can-i", "certs", "hash-secret"]),
-    ("Daemon", &["master", "agent", "marathon", "service-scheduler", "router"]),
+    ("Daemon", &["master", "agent", "app-scheduler", "service-scheduler", "router"]),
     ("Other", &["completion", "version", "help"]),
 ];
 

@@ -61,14 +61,14 @@ pub(crate) async fn doctor(global: &Global, arguments: DoctorArguments) -> Resul
 async fn check_daemon(line: Vec<OsString>) -> Result<Vec<Finding>, Failure> {
     let no_daemon = || {
         Failure::new("the command after -- starts no daemon")
-            .hint("use master, agent, router, marathon or service-scheduler")
+            .hint("use master, agent, router, app-scheduler or service-scheduler")
     };
     let Arguments { global, command } = parse(line)?;
     Ok(match command {
         Command::Master(flags) => daemon::master(&flags.into_server().ok_or_else(no_daemon)?).await,
         Command::Agent(flags) => daemon::agent(&global, &flags.agent).await,
         Command::Router(flags) => daemon::router(&global, &flags.router).await,
-        Command::Marathon(flags) => {
+        Command::AppScheduler(flags) => {
             daemon::scheduler(
                 &global,
                 SchedulerKind::APPS,

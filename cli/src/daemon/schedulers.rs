@@ -1,4 +1,4 @@
-//! `mezzo marathon` and `mezzo service-scheduler`.
+//! `mezzo app-scheduler` and `mezzo service-scheduler`.
 
 use std::error::Error;
 use std::net::SocketAddr;

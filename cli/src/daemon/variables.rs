@@ -1,4 +1,4 @@
-//! Environment variables that set the flags of `mezzo master` and `mezzo marathon`.
+//! Environment variables that set the flags of `mezzo master` and `mezzo app-scheduler`.
 
 use std::env::var_os;
 

@@ -1,4 +1,4 @@
-//! Flags of `mezzo marathon`.
+//! Flags of `mezzo app-scheduler`.
 
 use std::net::IpAddr;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The app scheduler, `mezzo marathon`: the I/O shell around `mezzo-apps-core`.
+//! The app scheduler, `mezzo app-scheduler`: the I/O shell around `mezzo-apps-core`.
 //!
 //! `mezzo-scheduler-shell` elects the leading copy, and runs the loop around the core.
 //!

@@ -38,7 +38,7 @@ pub(crate) enum FollowError {
     Masters(#[from] ConnectError),
     #[error("could not list the frameworks")]
     Frameworks(#[from] OperatorError),
-    #[error("no app scheduler leads; start `mezzo marathon`")]
+    #[error("no app scheduler leads; start `mezzo app-scheduler`")]
     NoScheduler,
     #[error("several frameworks claim to be the app scheduler; `mezzo frameworks` lists them")]
     SeveralSchedulers,

@@ -1,4 +1,5 @@
-//! The router as a daemon: `mezzo router`, and the router inside `mezzo dev` and `mezzo marathon`.
+//! The router as a daemon: `mezzo router`, and the router inside `mezzo dev` and
+//! `mezzo app-scheduler`.
 //!
 //! `mezzo-router` forwards the traffic. This crate gives it sockets, routes and certificates. No
 //! request depends on a master or a scheduler, except the request for an unknown ACME challenge.

@@ -54,8 +54,8 @@ pub struct RouterInfo {
     /// The port for URLs comes first.
     pub http_ports: Vec<u16>,
     pub https_port: Option<u16>,
-    /// True if the router runs in the process of `mezzo marathon`, whose restarts interrupt its
-    /// traffic.
+    /// True if the router runs in the process of `mezzo app-scheduler`, whose restarts interrupt
+    /// its traffic.
     pub embedded: bool,
 }
 

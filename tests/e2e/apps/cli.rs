@@ -191,7 +191,7 @@ fn wait_continues_with_the_next_leader() {
 fn scheduler_with_another_name_needs_its_address() {
     let cluster = Cluster::start(Options::default()).unwrap();
     let marathon = Marathon::start(cluster.address(), &["--framework-name=other"]).unwrap();
-    assert_failed(&cluster.mezzo(&["app", "ls"]).unwrap(), "start it with `mezzo marathon`");
+    assert_failed(&cluster.mezzo(&["app", "ls"]).unwrap(), "start it with `mezzo app-scheduler`");
     succeeded(&cluster.mezzo(&["app", "ls", "--scheduler", marathon.address()]).unwrap());
 }
 

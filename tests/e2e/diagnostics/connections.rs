@@ -20,7 +20,7 @@ fn doctor_at(hours: i32, daemon: &[&str], tls: &[String]) -> Result<Report> {
 #[test]
 fn finds_wrong_clock() -> Result<()> {
     let masters = Masters::bootstrap(1)?;
-    let check = |hours| doctor_at(hours, &["marathon", "--master", masters.address(0)], &[]);
+    let check = |hours| doctor_at(hours, &["app-scheduler", "--master", masters.address(0)], &[]);
     check(0)?.assert("clock", "ok", "", "");
     check(2)?.assert("clock", "error", "ahead of the master", "timedatectl");
     check(-2)?.assert("clock", "error", "behind the master", "timedatectl");
@@ -63,7 +63,7 @@ fn finds_master_that_requires_tls_or_is_down() -> Result<()> {
     let mut masters = Masters::prepare(1)?;
     masters.start(0, &certificates.flags_for("master").each_ref().map(String::as_str))?;
     let address = masters.addresses();
-    let check = || doctor(&[], &["marathon", "--master", &address]);
+    let check = || doctor(&[], &["app-scheduler", "--master", &address]);
     check()?.assert("masters", "error", &address, "set --tls-ca");
     masters.signal_and_wait(0, SIGKILL)?;
     check()?.assert("masters", "error", "refused", "start that master");

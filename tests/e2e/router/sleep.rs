@@ -41,7 +41,7 @@ fn open_request_keeps_app_awake_and_held_request_survives_a_new_leader() -> Resu
 
     let file = edge.directory().join("router/routes.json");
     eventually("the stored route", || fs::read_to_string(&file).ok()?.find(r#""backends":[]"#))?;
-    kill(first.pid("marathon").context("no scheduler")?, Signal::SIGSTOP)?;
+    kill(first.pid("app-scheduler").context("no scheduler")?, Signal::SIGSTOP)?;
     edge.restart_daemon("router", Signal::SIGTERM)?;
     let reply = edge.host().run(|| {
         wait_for_admin("/health", r#""current":false"#)?;
@@ -49,7 +49,7 @@ fn open_request_keeps_app_awake_and_held_request_survives_a_new_leader() -> Resu
             let request = scope
                 .spawn(|| http_request(&edge.router_address(), "idle.example.org", "GET", "/", ""));
             wait_for_admin("/metrics/prometheus", r#"in_flight{route="idle.example.org"} 1"#)?;
-            first.restart_daemon("marathon", Signal::SIGKILL)?;
+            first.restart_daemon("app-scheduler", Signal::SIGKILL)?;
             request.join().unwrap()
         })
     })?;

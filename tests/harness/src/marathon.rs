@@ -12,7 +12,7 @@ use tempfile::NamedTempFile;
 
 use crate::{binary, first_line, reserve_port, scaled_timeout};
 
-/// One copy of `mezzo marathon` on free ports. Dropping it kills the process.
+/// One copy of `mezzo app-scheduler` on free ports. Dropping it kills the process.
 pub struct Marathon {
     child: Child,
     address: String,
@@ -27,6 +27,7 @@ impl Marathon {
         let router = reservation.local_addr()?;
         let log = NamedTempFile::new()?;
         let mut command = Command::new(binary("mezzo")?);
+        // The alias also works with release 0.2, against which benchmarks compare.
         command.args(["marathon", "--master", masters, "--port=0"]).args(flags);
         command.arg(format!("--router-port={}", router.port()));
         let child =

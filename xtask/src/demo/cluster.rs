@@ -159,10 +159,10 @@ impl Cluster {
         self.spawn("agent", command)
     }
 
-    /// Starts `mezzo marathon`, and waits until it answers.
+    /// Starts `mezzo app-scheduler`, and waits until it answers.
     pub fn start_app_scheduler(&mut self) -> Result<()> {
         let router_port = self.router_port.to_string();
-        self.start("scheduler", &["marathon", "--port", "0", "--router-port", &router_port])?;
+        self.start("scheduler", &["app-scheduler", "--port", "0", "--router-port", &router_port])?;
         self.wait_for_app_scheduler()
     }
 

@@ -41,7 +41,11 @@ impl Daemon {
 
     /// Returns the subcommand of `mezzo` that runs the daemon.
     pub(crate) fn command(self) -> &'static str {
-        if self == Self::Services { SchedulerKind::SERVICES.command } else { self.name() }
+        match self {
+            Self::Apps => SchedulerKind::APPS.command,
+            Self::Services => SchedulerKind::SERVICES.command,
+            Self::Master | Self::Agent | Self::Router => self.name(),
+        }
     }
 
     pub(super) fn holder(self) -> Holder {

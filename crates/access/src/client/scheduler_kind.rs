@@ -26,7 +26,7 @@ impl SchedulerKind {
     pub const APPS: &Self = &Self {
         name: "marathon",
         certificate_name: "marathon.mezzo",
-        command: "marathon",
+        command: "app-scheduler",
         default_port: 8080,
         server: ServerKind::Scheduler,
         api_actions: &[Action::ViewApps, Action::ManageApps, Action::ViewFlags],

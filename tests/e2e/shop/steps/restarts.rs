@@ -22,7 +22,7 @@ fn restart_of_every_daemon_fails_no_page_and_no_order() -> Result<()> {
         for master in shop.machines.masters() {
             // Only the router carries requests, so the other daemons may even crash.
             master.restart_daemon("router", Signal::SIGTERM)?;
-            for daemon in ["marathon", "service-scheduler", "master"] {
+            for daemon in ["app-scheduler", "service-scheduler", "master"] {
                 master.restart_daemon(daemon, Signal::SIGKILL)?;
                 check_recovered()?;
             }

@@ -31,7 +31,7 @@ impl Machine {
     /// them only after it has answered.
     pub fn wait_for_user(&self, name: &str) -> Result<()> {
         for (daemon, directory) in
-            [("agent", "agent"), ("marathon", "marathon"), ("service-scheduler", "services")]
+            [("agent", "agent"), ("app-scheduler", "marathon"), ("service-scheduler", "services")]
         {
             if self.pid(daemon).is_none() {
                 continue;

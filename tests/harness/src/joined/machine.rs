@@ -279,7 +279,7 @@ impl Machine {
         Ok(kill(Pid::from_raw(i32::try_from(supervisor.id())?), signal)?)
     }
 
-    /// Returns the process of a daemon: `master`, `agent`, `router`, `marathon` or
+    /// Returns the process of a daemon: `master`, `agent`, `router`, `app-scheduler` or
     /// `service-scheduler`.
     pub fn pid(&self, daemon: &str) -> Option<Pid> {
         self.daemons().into_iter().find(|(_, name)| name == daemon).map(|(pid, _)| pid)
@@ -309,7 +309,11 @@ impl Machine {
             let status = read("status").filter(|status| status.contains(&parent))?;
             // A process keeps its ports and locks until its last thread has ended.
             let has_ended = status.contains("State:\tZ") && status.contains("Threads:\t1\n");
-            let name = read("cmdline")?.split('\0').nth(1).unwrap_or_default().to_owned();
+            let name = match read("cmdline")?.split('\0').nth(1).unwrap_or_default() {
+                // The suite `upgrade` runs release 0.2, which has only this name.
+                "marathon" => "app-scheduler".to_owned(),
+                name => name.to_owned(),
+            };
             (!has_ended).then_some((pid, name))
         };
         fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(daemon).collect()
