@@ -106,7 +106,8 @@ impl Follower {
             let Err(status) = outcome else { return };
             if status.code() == Code::Unimplemented {
                 tracing::debug!("the master's release has no cluster network");
-                return self.assign(Assignment::Off).await;
+                self.assign(Assignment::Off).await;
+                return;
             }
             let reason = status.message();
             tracing::debug!(reason, "the stream of the cluster network broke");

@@ -280,16 +280,14 @@ impl View {
         if found.iter().any(|entry| entry.task.framework_id != *owner) {
             return Err(AmbiguousTaskId);
         }
+
+        // A queued task of a pod has no sandbox yet, and its files will not be in the pod's.
+        let has_sandbox = first.task.has_own_container() || !is_in_pod(&first.task.info);
         Ok(Some(TaskLocation {
             framework: owner.clone(),
             task: task.clone(),
             executor: first.executor_id(),
-            // A queued task of a pod has no sandbox yet, and its files will not be in the pod's.
-            container: first
-                .task
-                .container
-                .clone()
-                .filter(|_| first.task.has_own_container() || !is_in_pod(&first.task.info)),
+            container: if has_sandbox { first.task.container.clone() } else { None },
             stage: first.stage.subscribe(),
         }))
     }
@@ -299,8 +297,11 @@ impl View {
         let state = self.state.read();
         let task_container = |entry: &Entry| {
             let TaskView { framework_id, container, executor_id, info, .. } = &*entry.task;
+            if executor_id.is_some() {
+                return None;
+            }
             Some(KnownContainer {
-                executor: executor_id.is_none().then(|| entry.executor_id())?,
+                executor: entry.executor_id(),
                 framework: framework_id.clone(),
                 container: container.clone()?,
                 role: entry.role().to_owned(),
@@ -345,9 +346,8 @@ impl View {
             return state.meter_targets(0..usize::MAX);
         };
         let Some(entry) = state.tasks.get(key) else { return Vec::new() };
-        match entry.task.executor_id.as_ref().filter(|_| !is_in_pod(&entry.task.info)) {
-            None => entry.meter_target().into_iter().collect(),
-            Some(executor) => {
+        match &entry.task.executor_id {
+            Some(executor) if !is_in_pod(&entry.task.info) => {
                 let executor = state.executors.get(&(key.0.clone(), executor.clone()));
                 // The task shares its executor's container, so report the usage of that container
                 // under the task's id.
@@ -357,6 +357,7 @@ impl View {
                 });
                 target.into_iter().collect()
             }
+            _ => entry.meter_target().into_iter().collect(),
         }
     }
 
@@ -755,7 +756,8 @@ mod tests {
         let template = view.state.read().completed.iter().next().unwrap().task.clone();
         for id in 0..16_000 {
             let mut task = template.clone();
-            (task.task_id, task.container) = (id.to_string().into(), None);
+            task.task_id = id.to_string().into();
+            task.container = None;
             view.apply(ViewChange::Task(task));
         }
         let start = Instant::now();

@@ -137,7 +137,10 @@ fn run(
     let runtime = runtime.context("cannot start the async runtime")?;
     let measurements =
         runtime.block_on(work).with_context(|| format!("bench `api/{name}` failed"))?;
-    measurements.into_iter().for_each(report);
+
+    for measurement in measurements {
+        report(measurement);
+    }
     Ok(())
 }
 

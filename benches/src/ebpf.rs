@@ -278,8 +278,7 @@ fn process_cpu_ns() -> Result<f64> {
 }
 
 fn format_range(values: &[f64]) -> String {
-    let (low, high) = values
-        .iter()
-        .fold((f64::MAX, f64::MIN), |(low, high), value| (low.min(*value), high.max(*value)));
+    let low = values.iter().copied().fold(f64::MAX, f64::min);
+    let high = values.iter().copied().fold(f64::MIN, f64::max);
     format!("{low:.0} to {high:.0}")
 }

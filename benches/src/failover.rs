@@ -49,7 +49,9 @@ pub fn run(sizes: &launch::Sizes, report: &mut dyn FnMut(Measurement)) -> Result
     let size = if sizes.quick { &QUICK } else { &FULL };
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let result = runtime.context("cannot start the async runtime")?.block_on(measure(size));
-    result.context("bench `failover` failed")?.into_iter().for_each(report);
+    for measurement in result.context("bench `failover` failed")? {
+        report(measurement);
+    }
     Ok(())
 }
 
@@ -106,10 +108,16 @@ impl Fixture {
         let simulators = Simulators::start(&addresses, &options, directory.path())?;
         tenants.fill(agents as usize, tasks as usize).await?;
         let probe = Probe::subscribe(&addresses).await?;
-        let _simulators = simulators;
-        let _tenants = tenants;
-        let tasks = agents * tasks;
-        Ok(Fixture { masters, agents, tasks, _simulators, _tenants, probe, directory, writes: 0 })
+        Ok(Fixture {
+            masters,
+            agents,
+            tasks: agents * tasks,
+            _simulators: simulators,
+            _tenants: tenants,
+            probe,
+            directory,
+            writes: 0,
+        })
     }
 
     fn simulated_log(&self) -> String {

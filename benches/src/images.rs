@@ -33,7 +33,9 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
         let image = registry.push_busybox("busybox", "", &[])?;
         let mut driver = Driver::connect(cluster.address()).await?;
         report(concurrent_pulls(&mut driver, &registry, &image, sizes).await?);
-        starts(&mut driver, &podman, &image, sizes).await?.into_iter().for_each(&mut *report);
+        for measurement in starts(&mut driver, &podman, &image, sizes).await? {
+            report(measurement);
+        }
         driver.teardown().await?;
         report(
             pulls(&Agent::connect(cluster.agent_address()).await?, &registry, &podman, sizes)
@@ -52,7 +54,9 @@ async fn concurrent_pulls(
     image: &str,
     sizes: &Sizes,
 ) -> Result<Measurement> {
-    let (conditions, (manifests, blobs)) = (Conditions::now()?, registry.downloads());
+    let conditions = Conditions::now()?;
+    let (manifests, blobs) = registry.downloads();
+
     let tasks = Vec::from_iter(
         (0..sizes.concurrent_tasks).map(|_| driver.task(&["true"]).image(Image::named(image))),
     );
@@ -85,8 +89,11 @@ async fn starts(
     let conditions = Conditions::now()?;
     // Both tasks run the same static program.
     let mut run = async |image: Option<&str>| {
-        let task = driver.task(&["/bin/busybox", "true"]);
-        let task = image.into_iter().fold(task, |task, name| task.image(Image::named(name)));
+        let mut task = driver.task(&["/bin/busybox", "true"]);
+        if let Some(name) = image {
+            task = task.image(Image::named(name));
+        }
+
         let begin = Instant::now();
         let (_, started) = driver.start(&task).await?;
         driver.wait_for_update(task.id(), is_terminal).await?;

@@ -105,8 +105,11 @@ async fn run_all(
     sizes: &Sizes,
     report: &mut dyn FnMut(Measurement),
 ) -> Result<()> {
-    let mut report =
-        |measurements: Vec<Measurement>| measurements.into_iter().for_each(&mut *report);
+    let mut report = |measurements: Vec<Measurement>| {
+        for measurement in measurements {
+            report(measurement);
+        }
+    };
     report(step("start to serving", async { start::measure(sizes) }).await?);
     let mut driver = Driver::connect(cluster.address()).await?;
     report(step("open loop", open_loop::latency(&mut driver, sizes)).await?);

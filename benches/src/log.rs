@@ -131,10 +131,9 @@ fn measure_latency(
                 &mut baseline_replicated,
                 &mut mezzo_replicated,
             ];
-            series
-                .into_iter()
-                .zip(round_latencies)
-                .for_each(|(latencies, took)| latencies.add(took));
+            for (latencies, took) in series.into_iter().zip(round_latencies) {
+                latencies.add(took);
+            }
         }
     }
     let rounds = size.rounds;
@@ -196,10 +195,11 @@ fn measure_throughput(
             three_nodes.commit_rate(WINDOW, ENTRY_BYTES, size.burst)?,
         ];
         if burst > 0 {
-            [&mut baseline_rates, &mut batched, &mut mezzo_single, &mut mezzo_replicated]
-                .into_iter()
-                .zip(rates)
-                .for_each(|(series, rate)| series.push(rate));
+            let series =
+                [&mut baseline_rates, &mut batched, &mut mezzo_single, &mut mezzo_replicated];
+            for (samples, rate) in series.into_iter().zip(rates) {
+                samples.push(rate);
+            }
         }
     }
     let bursts = size.bursts;

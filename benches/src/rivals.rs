@@ -48,7 +48,9 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let libmesos = install_with(mezzo_tests_harness::LIBMESOS_INSTALLER, "libmesos")?;
     let conditions = Conditions::now()?;
     let samples = network::isolated(|| measure(&install_dir, &libmesos, &workload))?;
-    figures::compare(&samples, &workload, &conditions).into_iter().for_each(report);
+    for measurement in figures::compare(&samples, &workload, &conditions) {
+        report(measurement);
+    }
     Ok(())
 }
 

@@ -68,8 +68,11 @@ pub(crate) fn prepare_process(command: &Command) -> Result<(), Failure> {
 /// Makes the kernel kill a daemon whose supervisor is killed. The daemon would otherwise block the
 /// next start.
 fn end_with_supervisor(command: &Command) -> Result<(), Failure> {
-    let supervisor = std::env::var(SUPERVISOR_VARIABLE).ok().filter(|_| is_daemon(command));
-    let Some(supervisor) = supervisor else { return Ok(()) };
+    if !is_daemon(command) {
+        return Ok(());
+    }
+    let Ok(supervisor) = std::env::var(SUPERVISOR_VARIABLE) else { return Ok(()) };
+
     set_pdeathsig(Signal::SIGKILL)
         .map_err(|error| Failure::from_error("could not set the parent-death signal", &error))?;
     if supervisor == parent_id().to_string() {

@@ -72,7 +72,9 @@ async fn create(client: &Client, flags: Create) -> Result<(), Failure> {
     if let Some(role) = &client.global.default_role {
         parameters.entry("role".to_owned()).or_insert_with(|| json!(role));
     }
-    parameters.extend(flags.insecure.then(|| ("insecure".to_owned(), true.into())));
+    if flags.insecure {
+        parameters.insert("insecure".to_owned(), true.into());
+    }
     let changes =
         Changes { package: Some(source), profile: flags.profile, parameters, ..Changes::default() };
     let shows_endpoints = flags.mode.wait && client.global.output == Format::Table;

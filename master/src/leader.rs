@@ -370,10 +370,22 @@ impl<L: Log> Leader<L> {
                 self.requests.insert(request, answer);
                 input
             }
-            Message::Observation(observation) => return self.handle_observation(observation),
-            Message::Confirm(answer) => return self.confirmations.add_reader(answer),
-            Message::State(call) => return self.call_state(call),
-            Message::Network(message) => return self.call_network(*message.call),
+            Message::Observation(observation) => {
+                self.handle_observation(observation);
+                return;
+            }
+            Message::Confirm(answer) => {
+                self.confirmations.add_reader(answer);
+                return;
+            }
+            Message::State(call) => {
+                self.call_state(call);
+                return;
+            }
+            Message::Network(message) => {
+                self.call_network(*message.call);
+                return;
+            }
             Message::Lookup { request, answer, .. } => {
                 // The agent may have given up.
                 answer.send(self.look_up(request)).ok();
@@ -574,13 +586,15 @@ impl<L: Log> Leader<L> {
 
     fn send(&mut self, to: Destination, after: Position, outgoing: Outgoing) {
         if !self.unlogged.is_empty() && self.unlogged.contains(&after) {
-            return self.refuse_unlogged(to, outgoing);
+            self.refuse_unlogged(to, outgoing);
+            return;
         }
         // Send heartbeats and pings at once, ahead of messages that wait for a commit. The
         // exception is a connection whose first message (SUBSCRIBED or `Registered`) has not been
         // sent yet, because that message must come first.
         if outgoing.is_heartbeat() && self.first_message_sent.contains(&to) {
-            return self.deliver(to, outgoing);
+            self.deliver(to, outgoing);
+            return;
         }
         if let Some(outgoing) = self.outbox.push(to, after, outgoing) {
             self.deliver(to, outgoing);

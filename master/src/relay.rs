@@ -94,9 +94,8 @@ async fn admit(
             Role::Leading(_, relay, _) => return Ok(relay.admit(request, next).await),
             // Forward a request only once: during an election, two masters may each take the other
             // for the leader.
-            Role::Following { leader } => {
-                leader.filter(|_| !is_forwarded).ok_or(RelayError::NoLeader)?
-            }
+            Role::Following { .. } if is_forwarded => return Err(RelayError::NoLeader),
+            Role::Following { leader } => leader.ok_or(RelayError::NoLeader)?,
         };
         let mut replaced = Box::pin(wait_for_replacement(role.clone(), leader.clone()));
         let connecting = follower.connect(&leader, request.extensions());

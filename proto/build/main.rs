@@ -67,9 +67,10 @@ fn main() -> anyhow::Result<()> {
 
     std::fs::write(out.join("from_wire.rs"), from_wire::generate(&schema, &set))?;
 
-    let config = BOXED
-        .iter()
-        .fold(tonic_prost_build::configure(), |config, field| config.boxed(format!(".{field}")));
+    let mut config = tonic_prost_build::configure();
+    for field in BOXED {
+        config = config.boxed(format!(".{field}"));
+    }
     config
         .codec_path("crate::grpc::CheckedCodec")
         .build_transport(false)

@@ -116,13 +116,17 @@ impl Schema {
             }
         }
         let fields = proto.field.iter().map(|field| {
-            let oneof = field.oneof_index.filter(|_| !field.proto3_optional()).map(|index| {
-                let oneof = proto.oneof_decl[index as usize].name();
-                Oneof {
-                    ident: snake(oneof),
-                    rust_path: format!("{nested_module}::{}", camel(oneof)),
+            let oneof = match field.oneof_index {
+                Some(index) if !field.proto3_optional() => {
+                    let oneof = proto.oneof_decl[index as usize].name();
+                    Some(Oneof {
+                        ident: snake(oneof),
+                        rust_path: format!("{nested_module}::{}", camel(oneof)),
+                    })
                 }
-            });
+                _ => None,
+            };
+
             let mut kind = kind(field);
             let mut label = match field.label() {
                 Label::Required => Cardinality::Required,

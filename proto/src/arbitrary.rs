@@ -52,7 +52,11 @@ impl<'a> Tape<'a> {
     fn next_u64(&mut self) -> u64 {
         // Choose the number of bytes first, so that small numbers are as likely as huge numbers.
         let bytes = usize::from(self.next() % 9);
-        (0..bytes).fold(0, |number, _| number << 8 | u64::from(self.next()))
+        let mut number = 0_u64;
+        for _ in 0..bytes {
+            number = number << 8 | u64::from(self.next());
+        }
+        number
     }
 }
 
@@ -63,7 +67,9 @@ impl Descriptors {
         let mut descriptors = Self { messages: BTreeMap::new(), enums: BTreeMap::new() };
         for file in set.file {
             let scope = format!(".{}", file.package());
-            file.message_type.iter().for_each(|message| descriptors.add(message, &scope));
+            for message in &file.message_type {
+                descriptors.add(message, &scope);
+            }
             for value in file.enum_type {
                 descriptors.enums.insert(format!("{scope}.{}", value.name()), value);
             }
@@ -73,7 +79,9 @@ impl Descriptors {
 
     fn add(&mut self, message: &DescriptorProto, scope: &str) {
         let name = format!("{scope}.{}", message.name());
-        message.nested_type.iter().for_each(|nested| self.add(nested, &name));
+        for nested in &message.nested_type {
+            self.add(nested, &name);
+        }
         for value in &message.enum_type {
             self.enums.insert(format!("{name}.{}", value.name()), value.clone());
         }

@@ -66,11 +66,23 @@ impl Balancer {
         let backends = self.backends.read();
         let turn = self.turn.fetch_add(1, Relaxed);
         let after = |skipped: usize| &backends[turn.wrapping_add(skipped) % backends.len()];
-        let candidates =
-            (0..backends.len()).filter(|skipped| !excluded.contains(after(*skipped).address()));
-        let ranked = candidates.filter_map(|skipped| Some((after(skipped).rank(now)?, skipped)));
-        let first_up = ranked.clone().find(|(rank, _)| *rank == Rank::Up);
-        let (rank, skipped) = first_up.or_else(|| ranked.min()).ok_or(ProxyError::NoBackend)?;
+
+        let mut best: Option<(Rank, usize)> = None;
+        for skipped in 0..backends.len() {
+            let backend = after(skipped);
+            if excluded.contains(backend.address()) {
+                continue;
+            }
+            let Some(rank) = backend.rank(now) else { continue };
+            if best.is_none_or(|(best_rank, _)| rank < best_rank) {
+                best = Some((rank, skipped));
+            }
+            if rank == Rank::Up {
+                break;
+            }
+        }
+
+        let (rank, skipped) = best.ok_or(ProxyError::NoBackend)?;
         if skipped > 0 {
             // Otherwise the successor of a dead backend would get two turns.
             self.turn.fetch_add(skipped, Relaxed);

@@ -34,7 +34,10 @@ impl Challenges {
         let is_challenge = request.method == Method::GET
             && (1..=CHALLENGE_TOKEN_BYTES).contains(&token.len())
             && token.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
-        is_challenge.then(|| (self.0)(&normalize_host(host), token))
+        if !is_challenge {
+            return None;
+        }
+        Some((self.0)(&normalize_host(host), token))
     }
 }
 

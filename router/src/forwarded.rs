@@ -52,9 +52,11 @@ pub(crate) fn describe_client(
     is_secure: bool,
 ) {
     remove_forged(headers, client.is_trusted());
-    let addresses = match client.is_trusted() {
-        true => join(headers.get_all(&FOR).iter().chain([&client.forwarded_for]), ", "),
-        false => None,
+
+    let addresses = if client.is_trusted() {
+        join(headers.get_all(&FOR).iter().chain([&client.forwarded_for]), ", ")
+    } else {
+        None
     };
     headers.insert(&FOR, addresses.unwrap_or_else(|| client.forwarded_for.clone()));
     let (scheme, default_port) = if is_secure { ("https", "443") } else { ("http", "80") };

@@ -58,7 +58,9 @@ impl WorkerThread {
                     let _ = report.send(Ok(runtime.handle().clone()));
                     runtime.block_on(stop.run_until_cancelled(serve(connections)));
                 }
-                Err(error) => drop(report.send(Err(error))),
+                Err(error) => {
+                    let _ = report.send(Err(error));
+                }
             }
         })?;
         let runtime = started.recv().map_err(io::Error::other)??;

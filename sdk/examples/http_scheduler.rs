@@ -45,7 +45,7 @@ pub async fn run(
             Event::Offers(offers) => {
                 for offer in &offers {
                     let waiting = launched_on.is_none();
-                    let placed = OfferCapacity::of(offer).fit(&task).filter(|_| waiting);
+                    let placed = if waiting { OfferCapacity::of(offer).fit(&task) } else { None };
                     if placed.is_some() {
                         launched_on = Some(offer.agent_id.clone());
                     }

@@ -44,8 +44,10 @@ async fn keep_running(
                 for offer in &offers {
                     let id = format!("service.{}", UNIX_EPOCH.elapsed()?.as_millis());
                     let task = Task::command(id, "service").cpus(0.1).mem(32.0).shell(command);
-                    let placed =
-                        OfferCapacity::of(offer).fit(&task).filter(|_| record.task.is_none());
+                    let placed = match record.task {
+                        Some(_) => None,
+                        None => OfferCapacity::of(offer).fit(&task),
+                    };
                     if placed.is_some() {
                         // Save the task id before launching. If the launch is lost or this
                         // scheduler crashes, reconciling the saved id shows whether the task

@@ -47,7 +47,8 @@ struct CheckTiming {
 /// use mezzo_sdk::{CheckPort, HealthCheck, Task};
 ///
 /// let check = HealthCheck::http(CheckPort::Own(0), "/health").interval(Duration::from_secs(2));
-/// let task = Task::command("web.0", "web").ports(1).shell("exec serve $PORT0").health_check(check);
+/// let task =
+///     Task::command("web.0", "web").ports(1).shell("exec serve $PORT0").health_check(check);
 /// ```
 #[derive(Debug, Clone, PartialEq)]
 pub struct HealthCheck {

@@ -14,7 +14,9 @@ use crate::v1::network_info::PortMapping;
 /// ```
 /// use mezzo_sdk::{Image, Port, Task};
 ///
-/// let task = Task::command("web.0", "web").image(Image::named("nginx")).publish(Port::tcp(80).on_host(8000));
+/// let task = Task::command("web.0", "web")
+///     .image(Image::named("nginx"))
+///     .publish(Port::tcp(80).on_host(8000));
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Port {

@@ -70,7 +70,8 @@ impl OfferCapacity {
         }
         take_ports(&mut remaining, demand.ports, &UNNAMED_PORTS, &mut taken)?;
         special.append(&mut revocable);
-        (self.remaining, self.special) = (remaining, special);
+        self.remaining = remaining;
+        self.special = special;
         Some(task.on(self.agent_id.clone(), taken))
     }
 
@@ -214,12 +215,13 @@ fn take_ports(
                 let end = end.min(begin.saturating_add(wanted as u64 - 1));
                 wanted -= (end - begin + 1) as usize;
                 piece.push(v1::value::Range { begin, end });
-                rest.extend(
-                    (range.begin < begin).then(|| v1::value::Range { end: begin - 1, ..range }),
-                );
-                rest.extend(
-                    (end < range.end).then(|| v1::value::Range { begin: end + 1, ..range }),
-                );
+
+                if range.begin < begin {
+                    rest.push(v1::value::Range { end: begin - 1, ..range });
+                }
+                if end < range.end {
+                    rest.push(v1::value::Range { begin: end + 1, ..range });
+                }
             }
         }
         if !piece.is_empty() {

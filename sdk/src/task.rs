@@ -384,7 +384,8 @@ impl Task {
         // image, the agent passes both fields to the entrypoint. Clear `value`, so that the program
         // does not appear twice.
         if self.image.is_some() && command.shell != Some(true) {
-            (command.shell, command.value) = (Some(false), None);
+            command.shell = Some(false);
+            command.value = None;
         }
         command
     }

@@ -35,13 +35,8 @@ fn postgres_stops_cleanly_and_keeps_its_data() {
             let server = engine.start(&["volume=data:/var/lib/postgresql/data"]);
             engine.run(&[], &["sh", "-c", "until pg_isready -d $0; do sleep 0.1; done", &url]);
             let answer = engine.run(&[], &["psql", "-Atc", query, &url]);
-            (
-                answer,
-                engine.stop(
-                    server,
-                    &["fast shutdown request", "system is shut down", "automatic recovery"],
-                ),
-            )
+            let messages = ["fast shutdown request", "system is shut down", "automatic recovery"];
+            (answer, engine.stop(server, &messages))
         })
     });
     assert_eq!(result, ["SELECT 1", "42"].map(|answer| (answer.to_owned(), vec![1, 1, 0])));

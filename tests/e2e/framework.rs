@@ -173,15 +173,13 @@ impl Probe {
             None => capacity.fit_pod(pod),
         });
         let mut operations = std::mem::take(&mut self.waiting_operations);
-        operations.extend(
-            group
-                .clone()
-                .map(|group| operation::launch_group(group.executor, group.task_group.tasks)),
-        );
-        match (
-            self.calls.accept(vec![offer.id.clone()], operations, Some(POLL_INTERVAL)).await,
-            group,
-        ) {
+        if let Some(group) = group.clone() {
+            operations.push(operation::launch_group(group.executor, group.task_group.tasks));
+        }
+
+        let result =
+            self.calls.accept(vec![offer.id.clone()], operations, Some(POLL_INTERVAL)).await;
+        match (result, group) {
             (Ok(()), Some(group)) => {
                 self.waiting_pod = None;
                 self.pods.insert(group.executor.executor_id.value.clone(), group.executor);
@@ -211,7 +209,9 @@ impl Probe {
                 Ok(()) => {}
                 // The offer came from a master that has since exited. A retry is safe, because no
                 // test stops a master during a call.
-                Err(CallError::Disconnected { .. }) => drop(self.waiting.splice(0..0, tasks)),
+                Err(CallError::Disconnected { .. }) => {
+                    self.waiting.splice(0..0, tasks);
+                }
                 Err(error) => panic!("the master did not accept the call: {error}"),
             }
         }

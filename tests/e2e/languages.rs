@@ -27,7 +27,11 @@ impl Program {
         let stdout = BufReader::new(child.stdout.take().expect("the output should be piped"));
         let (sender, lines) = channel();
         std::thread::spawn(move || {
-            stdout.lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
+            for line in stdout.lines().map_while(Result::ok) {
+                if sender.send(line).is_err() {
+                    break;
+                }
+            }
         });
         Ok(Self { child, lines })
     }
@@ -45,7 +49,10 @@ impl Iterator for Program {
     fn next(&mut self) -> Option<String> {
         let line = self.lines.recv_timeout(scaled_timeout(300));
         assert_ne!(line, Err(RecvTimeoutError::Timeout), "the framework should make progress");
-        line.ok().inspect(|line| println!("{line}"))
+
+        let line = line.ok()?;
+        println!("{line}");
+        Some(line)
     }
 }
 

@@ -45,9 +45,14 @@ impl Secured {
             &[&[&*ca, &certificate, &key, &known, &issuers, ACLS, "--root-submissions"], flags]
                 .concat(),
         );
-        (0..count).for_each(|index| masters.start_founder(index).expect("the master should start"));
+        for index in 0..count {
+            masters.start_founder(index).expect("the master should start");
+        }
+
         let secured = Secured { masters, keys, certificates };
-        (0..count).for_each(|index| secured.tab(index).wait_for_leader());
+        for index in 0..count {
+            secured.tab(index).wait_for_leader();
+        }
         secured
     }
 

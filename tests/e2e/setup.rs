@@ -107,7 +107,9 @@ fn cluster_restarts_without_the_master_that_its_tokens_name() -> Result<()> {
         cluster.first.rows(&["masters"]).ok()?.iter().all(|row| row["behind"] == 0).then_some(())
     })?;
 
-    masters.iter_mut().for_each(Machine::kill);
+    for master in &mut masters {
+        master.kill();
+    }
     cluster.first.kill();
     for (master, token) in masters.iter_mut().zip(&tokens) {
         master.launch(&["cluster", "join", token])?;

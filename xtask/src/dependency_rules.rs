@@ -288,8 +288,10 @@ impl Workspace {
             ));
         }
         let owner = ONE_IMPORTER.iter().find(|(reserved, _)| *reserved == dependency)?.1;
-        (name != owner && !OTHER_IMPORTERS.contains(&(dependency, name)))
-            .then(|| format!("only {owner} may depend on {dependency}, but {name} depends on it"))
+        if name == owner || OTHER_IMPORTERS.contains(&(dependency, name)) {
+            return None;
+        }
+        Some(format!("only {owner} may depend on {dependency}, but {name} depends on it"))
     }
 }
 

@@ -183,10 +183,11 @@ fn read_source(path: impl AsRef<Path>) -> Result<String> {
 
 /// Writes a file and creates its parent directories.
 fn write(path: &Path, content: impl AsRef<[u8]>) -> Result<()> {
-    path.parent()
-        .map_or(Ok(()), std::fs::create_dir_all)
-        .and_then(|()| std::fs::write(path, content))
-        .with_context(|| format!("cannot write {path:?}"))
+    let context = || format!("cannot write {path:?}");
+    if let Some(parent) = path.parent() {
+        std::fs::create_dir_all(parent).with_context(context)?;
+    }
+    std::fs::write(path, content).with_context(context)
 }
 
 #[cfg(test)]

@@ -156,7 +156,7 @@ impl Accounting {
         let features = statuses(&BTreeMap::new());
         let state = State { reuse: ReuseOutcome::Fresh, features };
         let mut devices = HashMap::<u64, Vec<DeviceKey>>::new();
-        let entries = maps.devices.map.for_each(|key, _| {
+        let entries = maps.devices.map.visit_entries(|key, _| {
             if let Ok(key) = DeviceKey::read_from_bytes(key)
                 && key.task != EVERY_TASK
             {
@@ -270,7 +270,10 @@ impl Accounting {
         if ports.iter().all(|port| reserved.contains(*port)) {
             return Ok(());
         }
-        ports.iter().for_each(|port| reserved.insert(*port));
+
+        for port in ports {
+            reserved.insert(*port);
+        }
         self.maps.set_daemon_ports(&reserved)
     }
 
@@ -339,7 +342,7 @@ impl Accounting {
         let mut tasks = BTreeSet::new();
         // A partly added or removed task is in only some of the maps.
         for map in [&self.maps.counters, &self.maps.delays, &self.maps.ports, &self.maps.tasks] {
-            let result = map.map.for_each(|key, _| {
+            let result = map.map.visit_entries(|key, _| {
                 tasks.extend(u64::read_from_bytes(key).ok().map(TaskId));
             });
             result.map_err(|source| map.read_error(source))?;
@@ -401,7 +404,7 @@ fn entries<T: FromBytes + IntoBytes + Default>(
 ) -> Result<Vec<(TaskId, T)>, ReadError> {
     let copies = map.map.copies();
     let mut sums = Vec::new();
-    let result = map.map.for_each(|key, values| {
+    let result = map.map.visit_entries(|key, values| {
         if let (Ok(task), Some(sum)) = (u64::read_from_bytes(key), usage::sum(values, copies)) {
             sums.push((TaskId(task), sum));
         }

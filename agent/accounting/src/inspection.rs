@@ -67,7 +67,8 @@ impl Programs {
     /// # Errors
     /// Fails if the cgroup `root` does not exist.
     pub fn inspect(root: &Path, pins: &Path, supported: &State) -> io::Result<Self> {
-        let (TaskId(root), pins) = (TaskId::of(root)?, Pins::at(pins));
+        let TaskId(root) = TaskId::of(root)?;
+        let pins = Pins::at(pins);
         let is_attached = |program: &&str| {
             let link = Link::open(pins.link_path(program)).and_then(|link| link.info());
             link.is_ok_and(|link| match link.info {

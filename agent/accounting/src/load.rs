@@ -95,9 +95,11 @@ impl LoadedObject {
         pins: &Pins,
     ) -> Result<(), ProgramFailure> {
         let fd = self.verify(program)?;
-        links(program, roots)
-            .try_for_each(|(name, root)| attach_link(program, fd, &name, root, pins))
-            .map_err(|error| ProgramFailure::Attach { program: program.name, error })
+        for (name, root) in links(program, roots) {
+            attach_link(program, fd, &name, root, pins)
+                .map_err(|error| ProgramFailure::Attach { program: program.name, error })?;
+        }
+        Ok(())
     }
 
     /// Loads a program if this kernel supports it.

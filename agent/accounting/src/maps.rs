@@ -87,7 +87,9 @@ impl Maps {
 
     pub fn set_offered_ports(&self, ports: &[u16]) -> Result<(), AdmitError> {
         let mut set = PortSet::EMPTY;
-        ports.iter().for_each(|port| set.insert(*port));
+        for port in ports {
+            set.insert(*port);
+        }
         self.offered_ports.set(0u32.as_bytes(), set.as_bytes())
     }
 

@@ -38,7 +38,7 @@ impl StableAddresses {
     pub(crate) fn open(pins: &Pins) -> Result<Self, OpenError> {
         let backends = NamedMap::open(pins, "BACKENDS")?;
         let mut lists = BTreeMap::<_, BTreeMap<_, _>>::new();
-        let read = backends.map.for_each(|key, value| {
+        let read = backends.map.visit_entries(|key, value| {
             if let Ok(slot) = Slot::read_from_bytes(key)
                 && let Ok(backend) = Backend::read_from_bytes(value)
             {

@@ -100,7 +100,11 @@ fn restore_all(shared: &Shared, ids: Vec<ContainerId>) -> Vec<ContainerId> {
 }
 
 fn restore(shared: &Shared, id: &ContainerId, process: Process) -> io::Result<()> {
-    let Some(pidfd) = process.open()?.filter(|_| has_own_mounts(process)) else { return Ok(()) };
+    let Some(pidfd) = process.open()? else { return Ok(()) };
+    if !has_own_mounts(process) {
+        return Ok(());
+    }
+
     let mut outcome = Ok(());
     for target in NETWORK_FILES.map(Path::new) {
         let Some(source) = source_of(shared, id, target) else { continue };

@@ -191,7 +191,10 @@ impl Containerizer {
         };
         let paths = match self.paths(&spec.agent_id, &spec.framework_id, &spec.executor_id, &id) {
             Ok(paths) => paths,
-            Err(error) => return fail(LaunchStage::Sandbox, chain(&error).to_string()),
+            Err(error) => {
+                fail(LaunchStage::Sandbox, chain(&error).to_string());
+                return;
+            }
         };
         match ContainerTask::new(&self.shared, id.clone(), paths.sandbox) {
             Some(task) => {
@@ -361,13 +364,13 @@ impl Containerizer {
     /// the agent's root cgroup in the v1 devices hierarchy. Returns `None` if the `devices`
     /// isolator is not in use.
     fn find_device_guard(&self) -> Option<task::JoinHandle<()>> {
+        if !self.shared.isolators.names().contains(&"devices") {
+            return None;
+        }
         let shared = Arc::clone(&self.shared);
-        let is_needed = shared.isolators.names().contains(&"devices");
-        is_needed.then(|| {
-            task::spawn_blocking(move || {
-                shared.device_access.guard();
-            })
-        })
+        Some(task::spawn_blocking(move || {
+            shared.device_access.guard();
+        }))
     }
 
     /// Returns the handle to eBPF accounting.

@@ -47,7 +47,10 @@ pub fn remove_volumes(work_dir: &Path, resources: &Resources) -> Result<(), Remo
 /// See [`empty_directory`].
 pub fn remove_container_files(work_dir: &Path) -> Result<(), RemovalError> {
     let names = [SANDBOXES, REMOVING, WRITABLE_LAYERS, IMAGES];
-    names.into_iter().try_for_each(|name| empty_directory(&work_dir.join(name)))
+    for name in names {
+        empty_directory(&work_dir.join(name))?;
+    }
+    Ok(())
 }
 
 /// Deletes the content of a directory, which may be missing or a mount point. Follows no link

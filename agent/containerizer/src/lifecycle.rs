@@ -190,9 +190,9 @@ impl ContainerTask {
         let process = if let State::Running(process) = state { Some(process) } else { None };
         self.shared.containers.set_process(&self.id, process);
         let is_live = process.is_some() || state == State::Pod;
-        self.breach = match self.container().filter(|_| is_live) {
-            Some(container) => self.shared.isolators.watch(&container),
-            None => Box::pin(future::pending()),
+        self.breach = match self.container() {
+            Some(container) if is_live => self.shared.isolators.watch(&container),
+            _ => Box::pin(future::pending()),
         };
     }
 
@@ -281,7 +281,9 @@ impl ContainerTask {
             destroy_requested.cancelled().await;
             tokio::time::sleep(UPDATE_GRACE_PERIOD).await;
             // Ignore an error: the destroy request kills the container again, and logs failures.
-            let _ = shared.containers.get(id).map(|container| container.cgroup.kill());
+            if let Some(container) = shared.containers.get(id) {
+                let _ = container.cgroup.kill();
+            }
             future::pending().await
         };
         let outcome = tokio::select! {

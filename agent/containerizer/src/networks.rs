@@ -158,7 +158,7 @@ impl ContainerNetworks {
                 inbound_bytes_per_second: bytes(request.bandwidth.ingress_bits_per_second),
                 outbound_bytes_per_second: bytes(request.bandwidth.egress_bits_per_second),
             },
-            api_port: spec.executor().filter(|_| !spec.is_pod()).map(|_| settings.api_port),
+            api_port: (spec.executor().is_some() && !spec.is_pod()).then_some(settings.api_port),
             pin: spec.is_pod(),
         };
         let attached = networks.attach(spec.container_id.as_str(), request).await;

@@ -220,12 +220,16 @@ fn create_mount_points(layer: &Path) -> io::Result<()> {
     let in_layer = |path: &Path| layer.join(path.strip_prefix("/").unwrap_or(path));
     for directory in MOUNT_POINT_DIRECTORIES {
         let ancestors = Vec::from_iter(Path::new(directory).ancestors());
-        ancestors.into_iter().rev().try_for_each(|path| create_readable(&in_layer(path)))?;
+        for path in ancestors.into_iter().rev() {
+            create_readable(&in_layer(path))?;
+        }
     }
-    NETWORK_FILES.iter().try_for_each(|file| {
+
+    for file in NETWORK_FILES {
         let file = File::options().create(true).append(true).open(in_layer(Path::new(file)))?;
-        file.set_permissions(Permissions::from_mode(0o644))
-    })
+        file.set_permissions(Permissions::from_mode(0o644))?;
+    }
+    Ok(())
 }
 
 /// Creates a directory that all users can read, regardless of the agent's umask.

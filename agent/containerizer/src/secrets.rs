@@ -149,10 +149,11 @@ impl Secrets {
                 .ok_or(SecretError::Cancelled)?
                 .map_err(|source| SecretError::Resolver { name: name.clone(), source }),
         }?;
-        match value.len() as u64 > MAX_BYTES {
-            true => Err(SecretError::LargeSecret { name }),
-            false => Ok(value),
+
+        if value.len() as u64 > MAX_BYTES {
+            return Err(SecretError::LargeSecret { name });
         }
+        Ok(value)
     }
 }
 

@@ -111,19 +111,18 @@ impl Checks {
                 }
                 schedules.push((kind, schedule));
             }
-            if let Some(check) = definition.filter(|_| kind.is_health()) {
+
+            if let Some(check) = definition
+                && kind.is_health()
+            {
                 health.push((kind, Health::new(command_start, check, healthy, failures)));
             }
         }
-        let has_checks = !schedules.is_empty();
-        has_checks.then_some(Checks {
-            schedules,
-            health,
-            ready,
-            healthy,
-            check_status,
-            postponed: None,
-        })
+
+        if schedules.is_empty() {
+            return None;
+        }
+        Some(Checks { schedules, health, ready, healthy, check_status, postponed: None })
     }
 
     /// Returns the monotonic time of the check's next run.
@@ -141,7 +140,9 @@ impl Checks {
     }
 
     pub(crate) fn stop(&mut self) {
-        self.schedules.iter_mut().for_each(|(_, schedule)| schedule.stop());
+        for (_, schedule) in &mut self.schedules {
+            schedule.stop();
+        }
     }
 
     pub(crate) fn begin(
@@ -270,7 +271,8 @@ impl Checks {
         let differs = latest.healthy != self.healthy
             || latest.ready != self.ready
             || latest.check_status != self.check_status;
-        self.postponed.take().filter(|_| differs)
+        let kind = self.postponed.take()?;
+        differs.then_some(kind)
     }
 }
 

@@ -244,7 +244,8 @@ impl Core {
     fn container_destroyed(&mut self, now: Now, id: &ContainerId) {
         if !self.containers.contains(id) {
             self.orphans.remove(id, &mut self.output);
-            return self.register_if_ready();
+            self.register_if_ready();
+            return;
         }
         // The container sends no events after `Destroyed`. If its task or executor is still live,
         // end it now.

@@ -24,11 +24,14 @@ use crate::tasks::{KillCause, Task};
 
 impl Core {
     pub(crate) fn drain_requested(&mut self, now: Now, request: Drain) {
-        let Some(config) = request.config.filter(|_| !request.ended) else {
-            return self.drain.stop(&mut self.output);
-        };
-        self.drain.start(now, config, &mut self.output);
-        self.drain_tasks(now);
+        if let Some(config) = request.config
+            && !request.ended
+        {
+            self.drain.start(now, config, &mut self.output);
+            self.drain_tasks(now);
+        } else {
+            self.drain.stop(&mut self.output);
+        }
     }
 
     pub(crate) fn recover_drain(&mut self, now: Now, record: DrainRecord, startup: Startup) {

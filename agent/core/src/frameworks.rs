@@ -17,12 +17,16 @@ impl Core {
     /// Replaces the description of a known framework.
     pub(crate) fn update_framework(&mut self, info: v1::FrameworkInfo) {
         let Some(id) = info.id.as_ref().map(FrameworkId::from) else { return };
-        let info = Arc::new(info);
-        if !self.frameworks.contains(&id)
-            || !self.frameworks.put(&id, info.clone(), &mut self.output)
-        {
+        if !self.frameworks.contains(&id) {
             return;
         }
+
+        let info = Arc::new(info);
+        let is_changed = self.frameworks.put(&id, info.clone(), &mut self.output);
+        if !is_changed {
+            return;
+        }
+
         // Store the new `FrameworkInfo` in its own checkpoint record, even if it is small. Recovery
         // prefers that record to the old copies inside the task records, so the task records need
         // no rewriting. Rewriting them would be expensive: a framework can have thousands of tasks,
@@ -36,7 +40,8 @@ impl Core {
     /// resources again when all these tasks have ended.
     pub(crate) fn shut_down_framework(&mut self, now: Now, id: &FrameworkId) {
         if !self.frameworks.contains(id) {
-            return self.send_framework_ended(id);
+            self.send_framework_ended(id);
+            return;
         }
         self.frameworks.begin_shutdown(id);
         self.shut_down_executors(now, |key| key.0 == *id);

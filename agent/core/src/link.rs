@@ -60,7 +60,8 @@ impl Core {
         }
         self.link.note_message(now);
         if self.link.registered_id().is_none() || is_never_deferred(&message) {
-            return self.dispatch(now, id, message);
+            self.dispatch(now, id, message);
+            return;
         }
         if !self.accept_position(id, &message) {
             return;
@@ -84,7 +85,8 @@ impl Core {
             tasks.chain(executors.map(|info| plain_resources(&info.resources))).sum::<Resources>()
         };
         if deferred.try_overtake(&dependencies, used) {
-            return self.dispatch(now, id, message);
+            self.dispatch(now, id, message);
+            return;
         }
         deferred.push(&message, dependencies, self.operations.total());
         self.dispatch_deferred(now);
@@ -184,7 +186,9 @@ impl Core {
         }
         let last = [self.identity.last_launch(), self.link.last_deferred_position()];
         let is_new = last.into_iter().all(|last| launch_order(position) > launch_order(last));
-        *duplicate_count += u64::from(!is_new);
+        if !is_new {
+            *duplicate_count += 1;
+        }
         is_new
     }
 

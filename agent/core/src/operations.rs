@@ -41,19 +41,25 @@ impl Core {
         self.identity.advance(apply.position.unwrap_or_default());
         let (Some(uuid), Some(info)) = (Uuid16::from_slice(&apply.operation_uuid), apply.info)
         else {
-            return self.skip_malformed(link, "received a malformed operation");
+            self.skip_malformed(link, "received a malformed operation");
+            return;
         };
         if self.operations.contains(uuid) || self.resizes.contains(uuid) {
             self.statistics.operations_repeated += 1;
-            return self.output.persist(vec![self.identity.last_launch_record()]);
+            self.output.persist(vec![self.identity.last_launch_record()]);
+            return;
         }
         let request = Request { uuid, framework_id: apply.framework_id, info };
         if request.info.resize.is_some() {
-            return self.begin_resize(now, request);
+            self.begin_resize(now, request);
+            return;
         }
         let validated = match self.validate_operation(&request.info) {
             Ok(validated) => validated,
-            Err(failure) => return self.complete_operation(now, request, Err(failure)),
+            Err(failure) => {
+                self.complete_operation(now, request, Err(failure));
+                return;
+            }
         };
         if let ResourceOperation::Create { volumes } = &validated.operation {
             let volumes = volumes.clone();

@@ -180,8 +180,12 @@ impl Lending {
             self.deficit_due_ns = None;
             return Vec::new();
         }
-        if !needs_room && !now.reached(*self.deficit_due_ns.get_or_insert(now.plus(DEFICIT_MAX))) {
-            return Vec::new();
+
+        if !needs_room {
+            let due_ns = *self.deficit_due_ns.get_or_insert(now.plus(DEFICIT_MAX));
+            if !now.reached(due_ns) {
+                return Vec::new();
+            }
         }
         self.deficit_due_ns = None;
         let cause = if needs_room {
@@ -227,7 +231,7 @@ impl Lending {
         }
         let has_room = self.ledger.borrowed().fits(self.ledger.pool())
             || is_on(Bug::AgentLaunchesBeforeEviction);
-        let oldest = self.ledger.oldest_eviction().filter(|_| !has_room);
+        let oldest = if has_room { None } else { self.ledger.oldest_eviction() };
         let ready = self
             .waiting
             .partition_point(|waiting| oldest.is_none() || waiting.last_eviction < oldest);

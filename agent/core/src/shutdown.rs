@@ -129,9 +129,10 @@ impl Core {
     /// Passes all stages that are complete or overdue.
     pub(crate) fn advance_shutdown(&mut self, now: Now) {
         if let Some(ShutdownStage::Moving { master_due_ns, .. }) = &mut self.shutdown {
-            *master_due_ns = match self.link.takes_shutdowns() {
-                true => None,
-                false => master_due_ns.or(Some(now.plus(MASTER_TIMEOUT))),
+            *master_due_ns = if self.link.takes_shutdowns() {
+                None
+            } else {
+                master_due_ns.or(Some(now.plus(MASTER_TIMEOUT)))
             };
         }
         while let Some(stage) = self.next_shutdown_stage(now) {

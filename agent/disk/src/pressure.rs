@@ -123,7 +123,9 @@ impl<Id: Ord> Growth<Id> {
         }
         let added = containers.values().map(|history| history.growth(shortage)).sum();
         if shortage.missing.exceeds(added) {
-            containers.values_mut().for_each(|history| history.baseline = history.latest);
+            for history in containers.values_mut() {
+                history.baseline = history.latest;
+            }
         }
         Growth { containers }
     }

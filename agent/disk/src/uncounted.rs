@@ -62,7 +62,8 @@ pub fn rename_uncounted(directory: BorrowedFd<'_>, from: &str, to: &str) -> io::
 /// Fails if `name` is not a regular file.
 pub fn stop_counting(directory: BorrowedFd<'_>, name: &str) -> io::Result<()> {
     let file = open_regular(directory, name)?;
-    Project::of(&file).map_or(Ok(()), |project| leave(&project, &file, directory, name))
+    let Some(project) = Project::of(&file) else { return Ok(()) };
+    leave(&project, &file, directory, name)
 }
 
 /// Takes `file` out of the project, if `name` is its only name. The file's owner may have renamed

@@ -107,8 +107,9 @@ fn endpoints(instances: &[Instance], selection: &Selection) -> BTreeSet<(IpAddr,
             && selection.port_name.as_ref().is_none_or(|name| *name == port.name)
     };
     let ports_by_address = instances.iter().flat_map(|instance| {
-        let own = instance.addresses.iter().filter(|_| !selection.only_hosts);
-        own.map(|address| (address, &instance.ports))
+        let own: &[_] = if selection.only_hosts { &[] } else { &instance.addresses };
+        own.iter()
+            .map(|address| (address, &instance.ports))
             .chain([(&instance.host_address, &instance.host_ports)])
     });
     let endpoints = ports_by_address.flat_map(|(address, ports)| {

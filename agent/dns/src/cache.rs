@@ -143,7 +143,8 @@ impl Cache {
     }
 
     fn start(self: &Arc<Self>, key: Key) -> Lookup {
-        let (cache, (absence, is_absent)) = (Arc::clone(self), watch::channel(false));
+        let cache = Arc::clone(self);
+        let (absence, is_absent) = watch::channel(false);
         tokio::spawn(async move {
             let Ok(Some(response)) = timeout(LOOKUP_TIMEOUT, cache.fetch(&key)).await else {
                 return;
@@ -172,12 +173,15 @@ impl Cache {
         let request = key.request();
         let response = self.directory.lookup(request.clone()).await?;
         // A new leader may lack some of the cached instances. Let it decide which of them to keep.
-        match self.answers.get(key).filter(|_| response.incomplete) {
-            Some(cached) => {
-                self.directory.lookup(LookupRequest { cached: cached.to_vec(), ..request }).await
-            }
-            None => Some(response),
+        if let Some(cached) = self.answers.get(key)
+            && response.incomplete
+        {
+            return self
+                .directory
+                .lookup(LookupRequest { cached: cached.to_vec(), ..request })
+                .await;
         }
+        Some(response)
     }
 }
 

@@ -116,8 +116,9 @@ impl Dns {
                 }
                 accepted = tcp.accept() => match accepted {
                     Ok((stream, peer)) => {
-                        let slot = admit(peer, Transport::Tcp);
-                        connections.extend(slot.map(|slot| self.serve_connection(stream, slot)));
+                        if let Some(slot) = admit(peer, Transport::Tcp) {
+                            connections.push(self.serve_connection(stream, slot));
+                        }
                     }
                     Err(error) => {
                         tracing::debug!(%error, "could not accept a DNS connection");

@@ -204,7 +204,9 @@ async fn answers_known_name_while_other_queries_wait_for_dead_resolver_and_lost_
 
         master.link.send_replace(link);
         let dns = Dns::new(master, vec![resolver.local_addr().unwrap()]);
-        previous.export_cache().for_each(|name| dns.import_name(name));
+        for name in previous.export_cache() {
+            dns.import_name(name);
+        }
         let server = Server::serve(dns).await;
         let client = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         for number in 0..=OPEN_PER_CLIENT_MAX {

@@ -213,10 +213,10 @@ fn unpack_zip(
 
 fn count_entry(entries: &mut u64, context: &Context<'_>) -> Result<(), FetchFault> {
     *entries += 1;
-    match *entries > context.limits.entries {
-        true => Err(FetchFault::TooManyEntries { limit: context.limits.entries }),
-        false => Ok(()),
+    if *entries > context.limits.entries {
+        return Err(FetchFault::TooManyEntries { limit: context.limits.entries });
     }
+    Ok(())
 }
 
 fn entry_path(raw: &[u8]) -> Result<PathBuf, FetchFault> {

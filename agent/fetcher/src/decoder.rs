@@ -222,11 +222,14 @@ mod tests {
         let cancel = CancellationToken::new();
         let open = |principal: &str, file| {
             let tenant = &Tenant { principal: principal.to_owned(), ..Tenant::default() };
-            let limits = Limits::default();
-            let hidden = &[][..];
-            let cancel = &cancel;
-            let large_archives = &large_archives;
-            let context = Context { limits, hidden, cancel, tenant, large_archives };
+            let context = Context {
+                limits: Limits::default(),
+                hidden: &[],
+                cancel: &cancel,
+                tenant,
+                large_archives: &large_archives,
+            };
+
             let mut content = Vec::new();
             let mut archive = open(Input::new(file, &CancellationToken::new()), &context)?;
             archive.read_to_end(&mut content).expect("decompresses");

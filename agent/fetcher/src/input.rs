@@ -28,10 +28,10 @@ impl Input {
     }
 
     fn check_cancelled(&self) -> io::Result<()> {
-        match self.cancel.is_cancelled() {
-            true => Err(io::Error::other("the launch was cancelled")),
-            false => Ok(()),
+        if self.cancel.is_cancelled() {
+            return Err(io::Error::other("the launch was cancelled"));
         }
+        Ok(())
     }
 }
 

@@ -137,10 +137,10 @@ struct Context<'a> {
 
 impl Context<'_> {
     fn check_cancelled(&self) -> Result<(), FetchFault> {
-        match self.cancel.is_cancelled() {
-            true => Err(FetchFault::Cancelled),
-            false => Ok(()),
+        if self.cancel.is_cancelled() {
+            return Err(FetchFault::Cancelled);
         }
+        Ok(())
     }
 }
 
@@ -237,9 +237,11 @@ fn fetch_one(
     let name = output_path(uri, &source)?;
     let file = tree.create_file(&name)?;
     let to = Destination::Sandbox { file: &file, path: &name };
-    let mode = match cache.filter(|_| uri.cache() && source.is_remote()) {
-        Some(store) => cache::download(store, &uri.value, &source, to, user, context)?,
-        None => download::download(&source, to, user, context)?,
+    let mode = match cache {
+        Some(store) if uri.cache() && source.is_remote() => {
+            cache::download(store, &uri.value, &source, to, user, context)?
+        }
+        _ => download::download(&source, to, user, context)?,
     };
     let executable = uri.executable();
     tree.finish_file(&file, &name, if executable { 0o755 } else { mode }, None)?;

@@ -50,13 +50,17 @@ pub(crate) fn open(
         hidden.iter().flat_map(fs::metadata).map(|metadata| inode_id(&metadata)).collect();
     let open = || {
         let file = open_regular(path)?;
-        match is_hidden(&file, &hidden).map_err(FetchFault::OpenSource)? {
-            true => Err(FetchFault::Hidden),
-            false => Ok(file),
+        if is_hidden(&file, &hidden).map_err(FetchFault::OpenSource)? {
+            return Err(FetchFault::Hidden);
         }
+        Ok(file)
     };
     // A non-root agent cannot switch users, and its tasks run as the agent's user.
-    let Some(user) = user.filter(|_| geteuid().is_root()) else { return open() };
+    let user = match user {
+        Some(user) if geteuid().is_root() => user,
+        _ => return open(),
+    };
+
     let (user, denied_fault) = match id_in_container(user.uid) {
         Some(_) => (ANY_USER, FetchFault::NotWorldReadable),
         None => (user, FetchFault::NotReadable { uid: user.uid }),

@@ -55,7 +55,11 @@ impl Fetcher {
                 }
             }
         }
-        failure.map_or(Ok(None), Err)
+
+        match failure {
+            Some(error) => Err(error),
+            None => Ok(None),
+        }
     }
 }
 

@@ -24,7 +24,8 @@ impl SpeedCheck {
 
     /// Starts a new measurement period.
     pub(crate) fn restart(&mut self) {
-        (self.waited, self.received) = (Duration::ZERO, 0);
+        self.waited = Duration::ZERO;
+        self.received = 0;
     }
 
     /// Records that `bytes` arrived after a wait of `waited`. Fails if the download is below the
@@ -80,7 +81,7 @@ mod tests {
         }
         // A fast period does not make up for a later slow period.
         speed_check.record(SECOND, 1 << 40).expect("fast");
-        let slow = (0..10).try_for_each(|_| speed_check.record(59 * SECOND, 1));
-        assert!(slow.is_err());
+        let is_too_slow = (0..10).any(|_| speed_check.record(59 * SECOND, 1).is_err());
+        assert!(is_too_slow);
     }
 }

@@ -491,23 +491,21 @@ fn refuses_files_on_procfs_and_links_of_procfs() {
         "/proc/thread-self/root/etc/hosts".to_owned(),
     ];
     let root = FileAccess { uid: 0, gid: 0, groups: &[] };
-    let outcomes: Vec<_> = paths
-        .iter()
-        .flat_map(|path| [Some(TASK_USER), Some(root), None].map(|user| (path, user)))
-        .map(|(path, user)| {
+    let mut outcomes = Vec::new();
+    for path in &paths {
+        for user in [Some(TASK_USER), Some(root), None] {
             let uris = [Uri { output_file: Some("x".into()), ..uri(path) }];
-            (
-                path,
-                fixture.fetcher.fetch(
-                    &uris,
-                    &fixture.sandbox(),
-                    user,
-                    &Tenant::default(),
-                    &CancellationToken::new(),
-                ),
-            )
-        })
-        .collect();
+            let outcome = fixture.fetcher.fetch(
+                &uris,
+                &fixture.sandbox(),
+                user,
+                &Tenant::default(),
+                &CancellationToken::new(),
+            );
+            outcomes.push((path, outcome));
+        }
+    }
+
     umount(&procfs_mount).unwrap();
     victim.kill().unwrap();
     victim.wait().unwrap();

@@ -151,7 +151,8 @@ impl Images {
     /// Fails if the store cannot be opened or written.
     pub fn prune(&self, excluded: &[Reference]) -> Result<PruneSummary, StoreError> {
         let excluded = Vec::from_iter(excluded.iter().map(|image| self.qualify(image.clone())));
-        self.existing_store()?.map_or(Ok(PruneSummary::default()), |store| store.prune(&excluded))
+        let Some(store) = self.existing_store()? else { return Ok(PruneSummary::default()) };
+        store.prune(&excluded)
     }
 
     /// Runs garbage collection. Removes unused images and cached files according to
@@ -225,7 +226,10 @@ impl Images {
 
     fn existing_store(&self) -> Result<Option<&Arc<ImageStore>>, StoreError> {
         let exists = self.0.store.get().is_some() || ImageStore::exists(&self.0.config.directory)?;
-        exists.then(|| self.store()).transpose()
+        if !exists {
+            return Ok(None);
+        }
+        self.store().map(Some)
     }
 }
 

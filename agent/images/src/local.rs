@@ -201,9 +201,10 @@ fn blob_name(blob: &Descriptor) -> PathBuf {
 fn read_blob(files: &LocalFiles, blob: &Descriptor) -> Result<Vec<u8>, LocalError> {
     let name = blob_name(blob);
     let bytes = read(files, &name)?;
-    blob.matches_content(&bytes)
-        .then_some(bytes)
-        .ok_or_else(|| files.invalid(&name, "does not match its digest or size"))
+    if !blob.matches_content(&bytes) {
+        return Err(files.invalid(&name, "does not match its digest or size"));
+    }
+    Ok(bytes)
 }
 
 fn read(files: &LocalFiles, name: &Path) -> Result<Vec<u8>, LocalError> {

@@ -118,7 +118,9 @@ impl Manifest {
             Document { manifests: None, config: Some(config), layers, .. } => {
                 let layers = layers.unwrap_or_default();
                 config.check_type(&CONFIG_TYPES)?;
-                layers.iter().try_for_each(|layer| layer.check_type(&LAYER_TYPES))?;
+                for layer in &layers {
+                    layer.check_type(&LAYER_TYPES)?;
+                }
                 Ok(Manifest::Image { config, layers })
             }
             _ => Err(ManifestError::Invalid(

@@ -38,7 +38,8 @@ struct ChildMemory {
     candidate: [u8; PATH_MAX],
 }
 
-static mut CHILD_MEMORY: ChildMemory = ChildMemory { stack: [0; STACK_SIZE], candidate: [0; PATH_MAX] };
+static mut CHILD_MEMORY: ChildMemory =
+    ChildMemory { stack: [0; STACK_SIZE], candidate: [0; PATH_MAX] };
 
 /// Arguments and result of the vfork child. Both processes share this memory.
 pub struct Command<'o> {

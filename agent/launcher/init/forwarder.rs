@@ -29,7 +29,13 @@ pub struct Forwarder {
 impl Forwarder {
     pub fn new(command: i32, options: Options) -> Forwarder {
         let owns_namespace = syscall::own_pid() == 1 && !options.nested_namespace;
-        Forwarder { command, options, owns_namespace, has_command_ended: false, last_signalled_pid: None }
+        Forwarder {
+            command,
+            options,
+            owns_namespace,
+            has_command_ended: false,
+            last_signalled_pid: None,
+        }
     }
 
     pub fn forward(&mut self, received: i32) {
@@ -45,7 +51,8 @@ impl Forwarder {
         };
         let to_group = !self.options.signal_command_only || self.would_be_lost_in_shell(signal);
         if received == SIGTERM && self.owns_namespace {
-            self.last_signalled_pid = Some(if to_group { processes::last_pid().unwrap_or(i32::MAX) } else { 0 });
+            self.last_signalled_pid =
+                Some(if to_group { processes::last_pid().unwrap_or(i32::MAX) } else { 0 });
         }
         if to_group {
             syscall::signal_group(self.command, signal);
@@ -60,7 +67,8 @@ impl Forwarder {
     fn would_be_lost_in_shell(&self, signal: i32) -> bool {
         // Shells catch SIGINT even without a trap, but a script that traps SIGINT usually traps
         // SIGTERM too.
-        let has_trap = || processes::command_catches(if signal == SIGINT { SIGTERM } else { signal });
+        let has_trap =
+            || processes::command_catches(if signal == SIGINT { SIGTERM } else { signal });
         matches!(signal, SIGINT | SIGQUIT | SIGWINCH)
             && self.owns_namespace
             && (processes::command_is_shell() || (processes::command_is_script() && !has_trap()))

@@ -29,7 +29,14 @@ pub struct Input {
 
 impl Input {
     /// Input of a command that inherits the standard input of this process.
-    pub const NONE: Input = Input { agent: -1, reader: -1, writer: -1, is_terminal: false, command: None, pending: &[] };
+    pub const NONE: Input = Input {
+        agent: -1,
+        reader: -1,
+        writer: -1,
+        is_terminal: false,
+        command: None,
+        pending: &[],
+    };
 
     /// Writes to the master side of `terminal`, or else to a new pipe. Returns the errno on
     /// failure.
@@ -39,7 +46,8 @@ impl Input {
             None => syscall::pipe()?,
         };
         syscall::set_nonblocking(writer);
-        let mut input = Input { agent: 0, reader, writer, is_terminal: terminal.is_some(), ..Input::NONE };
+        let mut input =
+            Input { agent: 0, reader, writer, is_terminal: terminal.is_some(), ..Input::NONE };
         // Set the window size before the command can ask for it.
         input.receive();
         Ok(input)
@@ -60,7 +68,11 @@ impl Input {
 
     /// Returns the event that `advance` needs.
     pub fn interest(&self) -> PollFd {
-        if self.pending.is_empty() { PollFd::new(self.agent) } else { PollFd::writable(self.writer) }
+        if self.pending.is_empty() {
+            PollFd::new(self.agent)
+        } else {
+            PollFd::writable(self.writer)
+        }
     }
 
     /// Handles the polled result of `interest`.
@@ -69,11 +81,14 @@ impl Input {
             return;
         }
         if self.pending.is_empty() {
-            return self.receive();
+            self.receive();
+            return;
         }
         match syscall::write_once(self.writer, self.pending) {
             EAGAIN if !polled.is_hung_up() => {}
-            written @ 1.. => self.pending = self.pending.get(written as usize..).unwrap_or_default(),
+            written @ 1.. => {
+                self.pending = self.pending.get(written as usize..).unwrap_or_default()
+            }
             // The command has closed its input. Forwarding the SIGPIPE would kill the command.
             _ => {
                 self.pending = &[];
@@ -96,7 +111,11 @@ impl Input {
             ([END], _) if self.is_terminal => self.pending = END_OF_TRANSMISSION,
             ([END], _) => syscall::close(core::mem::replace(&mut self.writer, -1)),
             (&[RESIZE, a, b, c, d], _) if self.is_terminal => {
-                syscall::resize_terminal(self.writer, u16::from_le_bytes([a, b]), u16::from_le_bytes([c, d]));
+                syscall::resize_terminal(
+                    self.writer,
+                    u16::from_le_bytes([a, b]),
+                    u16::from_le_bytes([c, d]),
+                );
             }
             (&[SIGNAL, signal], Some(command)) => syscall::signal_group(command, signal.into()),
             _ => {}

@@ -126,13 +126,21 @@ impl Output {
                 length @ 1.. => {
                     *kind = if file == 1 { KIND_STDOUT } else { KIND_STDERR };
                     let start = usize::from(!self.in_packets);
-                    let dropped = syscall::write(file, buffer.get(start..=length as usize).unwrap_or_default());
+                    let dropped = syscall::write(
+                        file,
+                        buffer.get(start..=length as usize).unwrap_or_default(),
+                    );
+
                     self.has_lost_packet |= self.in_packets && dropped > 0;
-                    if dropped > 0 && !self.exit_file.is_null() && syscall::is_record_writable(self.exit_file) {
+                    if dropped > 0
+                        && !self.exit_file.is_null()
+                        && syscall::is_record_writable(self.exit_file)
+                    {
                         // SAFETY: the mapping includes both counters, and only this process writes
                         // to it.
                         unsafe {
-                            let counter = self.exit_file.byte_add(DROPPED_OFFSET).add(file as usize - 1);
+                            let counter =
+                                self.exit_file.byte_add(DROPPED_OFFSET).add(file as usize - 1);
                             counter.write_volatile(counter.read_volatile() + dropped as u64);
                         }
                     }

@@ -25,7 +25,10 @@ pub fn last_pid() -> Option<i32> {
 /// Returns whether the command, which is process 2 of init's pid namespace, currently runs a shell.
 pub fn command_is_shell() -> bool {
     let mut name = MaybeUninit::<[u8; 16]>::uninit();
-    matches!(syscall::read_file(c"/proc/2/comm", &mut name), Some(b"sh\n" | b"ash\n" | b"bash\n" | b"dash\n"))
+    matches!(
+        syscall::read_file(c"/proc/2/comm", &mut name),
+        Some(b"sh\n" | b"ash\n" | b"bash\n" | b"dash\n")
+    )
 }
 
 /// Returns whether the command's executable is a shell, whatever the name of the process.
@@ -34,7 +37,10 @@ pub fn command_is_shell() -> bool {
 pub fn command_is_script() -> bool {
     let mut buffer = MaybeUninit::<[u8; 128]>::uninit();
     let Some(path) = syscall::read_link(c"/proc/2/exe", &mut buffer) else { return false };
-    matches!(path.rsplit(|&byte| byte == b'/').next(), Some(b"sh" | b"ash" | b"bash" | b"dash" | b"busybox"))
+    matches!(
+        path.rsplit(|&byte| byte == b'/').next(),
+        Some(b"sh" | b"ash" | b"bash" | b"dash" | b"busybox")
+    )
 }
 
 /// Returns whether the command has a handler for `signal`.
@@ -46,7 +52,8 @@ pub fn command_catches(signal: i32) -> bool {
     for line in status.split(|&byte| byte == b'\n') {
         if let [b'S', b'i', b'g', b'C', b'g', b't', b':', mask @ ..] = line {
             let digits = mask.iter().filter_map(|&digit| char::from(digit).to_digit(16));
-            return digits.fold(0u64, |set, digit| set << 4 | u64::from(digit)) >> (signal - 1) & 1 == 1;
+            return digits.fold(0u64, |set, digit| set << 4 | u64::from(digit)) >> (signal - 1) & 1
+                == 1;
         }
     }
     false
@@ -76,7 +83,10 @@ pub fn signal_others(group: i32, last: i32, signal: i32) {
             // aligned to eight bytes, and its name is a C string.
             let (size, name) = unsafe {
                 let entry = start.add(offset);
-                (entry.add(LENGTH_OFFSET).cast::<u16>().read(), command::bytes(entry.add(NAME_OFFSET)))
+                (
+                    entry.add(LENGTH_OFFSET).cast::<u16>().read(),
+                    command::bytes(entry.add(NAME_OFFSET)),
+                )
             };
             offset += size as usize;
             if let Some(pid) = parse_pid(name)

@@ -148,12 +148,16 @@ pub fn pipe() -> Result<(i32, i32), i32> {
 
 /// Creates a pseudo-terminal. Returns its master and its slave, or the errno.
 pub fn pseudo_terminal() -> Result<(i32, i32), i32> {
-    let checked = |result: isize| if result < 0 { Err(-result as i32) } else { Ok(result as usize) };
+    let checked =
+        |result: isize| if result < 0 { Err(-result as i32) } else { Ok(result as usize) };
     let flags = O_RDWR | O_NOCTTY | O_CLOEXEC;
     let unlocked = 0_i32;
     // SAFETY: the kernel reads a C string and one integer.
     unsafe {
-        let master = checked(call(number::OPENAT, [AT_FDCWD as usize, c"/dev/ptmx".as_ptr() as usize, flags, 0]))?;
+        let master = checked(call(
+            number::OPENAT,
+            [AT_FDCWD as usize, c"/dev/ptmx".as_ptr() as usize, flags, 0],
+        ))?;
         checked(call(number::IOCTL, [master, TIOCSPTLCK, &raw const unlocked as usize, 0]))?;
         let slave = checked(call(number::IOCTL, [master, TIOCGPTPEER, flags, 0]))?;
         Ok((master as i32, slave as i32))
@@ -196,7 +200,9 @@ pub fn map_record(fd: i32) -> Result<*mut u64, i32> {
 /// file system. Before Linux 5.14, the kernel cannot tell, and the result is true.
 pub fn is_record_writable(record: *mut u64) -> bool {
     // SAFETY: this advice changes the content of no page.
-    unsafe { call(number::MADVISE, [record as usize, EXIT_FILE_SIZE, MADV_POPULATE_WRITE, 0]) != EFAULT }
+    unsafe {
+        call(number::MADVISE, [record as usize, EXIT_FILE_SIZE, MADV_POPULATE_WRITE, 0]) != EFAULT
+    }
 }
 
 pub fn change_directory(path: &CStr) {
@@ -217,7 +223,9 @@ pub fn drop_capabilities(dropped: u32) -> Result<(), i32> {
     let transfer = |number, halves: &mut [[u32; 3]; 2]| {
         let mut header = [CAPABILITY_VERSION_3, 0];
         // SAFETY: the kernel accesses the header, and the lower and upper halves of the three sets.
-        match unsafe { call(number, [&raw mut header as usize, halves.as_mut_ptr() as usize, 0, 0]) } {
+        match unsafe {
+            call(number, [&raw mut header as usize, halves.as_mut_ptr() as usize, 0, 0])
+        } {
             0 => Ok(()),
             errno => Err(-errno as i32),
         }
@@ -266,8 +274,9 @@ pub fn pending_signal() -> i32 {
     let zero_timeout = &raw const zero_timeout;
     // SAFETY: the kernel reads the 8-byte signal set and the 16-byte timeout, which is zero. The
     // `siginfo` pointer is null.
-    let signal =
-        unsafe { call(number::RT_SIGTIMEDWAIT, [all as usize, 0, zero_timeout as usize, SIGNAL_SET_SIZE]) };
+    let signal = unsafe {
+        call(number::RT_SIGTIMEDWAIT, [all as usize, 0, zero_timeout as usize, SIGNAL_SET_SIZE])
+    };
     signal as i32
 }
 
@@ -360,10 +369,15 @@ pub fn read_file<'b, const N: usize>(
 }
 
 /// Returns the first N bytes of the target of a symbolic link.
-pub fn read_link<'b, const N: usize>(path: &CStr, buffer: &'b mut MaybeUninit<[u8; N]>) -> Option<&'b [u8]> {
+pub fn read_link<'b, const N: usize>(
+    path: &CStr,
+    buffer: &'b mut MaybeUninit<[u8; N]>,
+) -> Option<&'b [u8]> {
     let start = buffer.as_mut_ptr().cast::<u8>();
     // SAFETY: the kernel reads a C string, and the buffer has N bytes.
-    let length = unsafe { call(number::READLINKAT, [AT_FDCWD as usize, path.as_ptr() as usize, start as usize, N]) };
+    let length = unsafe {
+        call(number::READLINKAT, [AT_FDCWD as usize, path.as_ptr() as usize, start as usize, N])
+    };
     let length = usize::try_from(length).ok()?;
     // SAFETY: the kernel has initialised `length` bytes, at most N.
     Some(unsafe { core::slice::from_raw_parts(start, length) })
@@ -378,7 +392,10 @@ pub fn discard_signal(signal: i32) {
     // SAFETY: the kernel reads the 8-byte signal set and the 16-byte timeout, which is zero. The
     // `siginfo` pointer is null.
     unsafe {
-        call(number::RT_SIGTIMEDWAIT, [signal_set as usize, 0, zero_timeout as usize, SIGNAL_SET_SIZE]);
+        call(
+            number::RT_SIGTIMEDWAIT,
+            [signal_set as usize, 0, zero_timeout as usize, SIGNAL_SET_SIZE],
+        );
     }
 }
 
@@ -413,8 +430,9 @@ pub fn group_of(pid: i32) -> i32 {
 /// Returns whether there are children, ended or not.
 pub fn has_children() -> bool {
     // SAFETY: both output pointers are null.
-    let result =
-        unsafe { machine::call(number::WAITID, [P_ALL, 0, 0, WEXITED | WNOHANG | WNOWAIT | WALL, 0, 0]) };
+    let result = unsafe {
+        machine::call(number::WAITID, [P_ALL, 0, 0, WEXITED | WNOHANG | WNOWAIT | WALL, 0, 0])
+    };
     result == 0
 }
 
@@ -447,7 +465,8 @@ pub unsafe fn execve(
 /// # Safety
 /// The arrays hold C strings and end with a null pointer.
 pub unsafe fn fexecve(fd: i32, argv: *const *const u8, environment: *const *const u8) -> i32 {
-    let arguments = [fd as usize, c"".as_ptr() as usize, argv as usize, environment as usize, AT_EMPTY_PATH, 0];
+    let arguments =
+        [fd as usize, c"".as_ptr() as usize, argv as usize, environment as usize, AT_EMPTY_PATH, 0];
     // SAFETY: guaranteed by the caller.
     -(unsafe { machine::call(number::EXECVEAT, arguments) }) as i32
 }

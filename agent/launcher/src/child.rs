@@ -126,11 +126,14 @@ fn prepare(
     let failed_at = |step| move |errno| Failure::new(step, errno);
     setsid().map_err(failed_at(Step::Session))?;
     join_cgroups(&files.cgroup_procs)?;
-    let proc_socket = spec
-        .has_separate_init()
-        .then(|| nested_namespace::create(spec, files.pid_namespace.as_ref(), status));
-    let proc_socket =
-        proc_socket.transpose().map_err(|error| Failure::new(Step::Fork, errno_of(&error)))?;
+
+    let proc_socket = if spec.has_separate_init() {
+        let socket = nested_namespace::create(spec, files.pid_namespace.as_ref(), status);
+        Some(socket.map_err(|error| Failure::new(Step::Fork, errno_of(&error)))?)
+    } else {
+        None
+    };
+
     // Enter the sandbox before `unshare`, which carries the working directory over into the new
     // mount namespace. Afterwards it would be too late, because the descriptor refers to the mount
     // in the host's namespace.

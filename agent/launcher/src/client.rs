@@ -245,7 +245,8 @@ impl LauncherClient {
             None => {
                 // The connection is closed, so fail the call here. The call was never added to
                 // `calls`, so the reader thread cannot fail it a second time.
-                return pending.fail(ClientError::Disconnected);
+                pending.fail(ClientError::Disconnected);
+                return;
             }
         }
         let request = Request { sequence, call: Some(call) };

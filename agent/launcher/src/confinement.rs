@@ -134,16 +134,19 @@ impl ConfinementPlan {
         let cover = format!("{}-{number}", String::from_utf8_lossy(EMPTY_DIR));
         let cover = [self.sandboxes.as_bytes(), cover.as_bytes()].concat();
         mkdir(cover.as_slice(), DIRECTORY_MODE)?;
-        suffixes.try_for_each(|suffix| create_dirs(&cover, suffix))?;
+        for suffix in suffixes {
+            create_dirs(&cover, suffix)?;
+        }
         Ok(Some(cover))
     }
 }
 
 /// Makes the host-wide parts of `/proc` read-only.
 pub(crate) fn protect_proc() -> io::Result<()> {
-    HOST_WIDE_PROC_PATHS.iter().try_for_each(|path| {
-        ignore_missing(bind(path, path).and_then(|()| forbid(path, MountRestriction::Writing)))
-    })
+    for path in HOST_WIDE_PROC_PATHS {
+        ignore_missing(bind(path, path).and_then(|()| forbid(path, MountRestriction::Writing)))?;
+    }
+    Ok(())
 }
 
 /// Returns the suffix of `path` after `top`: empty for `top` itself, `None` for a path outside of

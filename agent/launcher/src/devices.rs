@@ -89,5 +89,8 @@ fn populate_dev(mount: &OwnedFd) -> io::Result<()> {
     for directory in ["pts", "shm"] {
         mkdirat(mount, directory, Mode::from_bits_truncate(0o755))?;
     }
-    LINKS.into_iter().try_for_each(|(name, target)| Ok(symlinkat(target, mount, name)?))
+    for (name, target) in LINKS {
+        symlinkat(target, mount, name)?;
+    }
+    Ok(())
 }

@@ -56,8 +56,11 @@ impl ExecPlan {
         ];
         arguments.extend(c_strings("an argument", take(&mut spec.arguments))?);
         let environment = c_strings("the environment", take(&mut spec.environment))?;
-        let confinement = spec.confinement.as_ref().filter(|_| spec.rootfs.is_none());
-        let confinement = confinement.map(ConfinementPlan::new).transpose()?;
+
+        let confinement = match &spec.confinement {
+            Some(confinement) if spec.rootfs.is_none() => Some(ConfinementPlan::new(confinement)?),
+            _ => None,
+        };
         Ok(ExecPlan { spec, files, arguments, environment, confinement, devices: None })
     }
 

@@ -290,16 +290,17 @@ pub(crate) fn create_link(link: &Link, owners: Owners) -> Result<(), Errno> {
     let (parent, name) = location.parent().zip(location.file_name()).ok_or(Errno::EINVAL)?;
     let parent = open_or_create(parent, true, owners)?;
     let create = || symlinkat(path(&link.target), &parent, name);
-    match is_in_image(&parent)? {
-        true => match unlinkat(&parent, name, UnlinkatFlags::NoRemoveDir) {
+    if is_in_image(&parent)? {
+        match unlinkat(&parent, name, UnlinkatFlags::NoRemoveDir) {
             Ok(()) | Err(Errno::ENOENT) => create(),
             failed => failed,
-        },
+        }
+    } else {
         // Replace nothing outside the image: a privileged container has the host's `/dev`.
-        false => match as_user((owners.root, owners.root), create) {
+        match as_user((owners.root, owners.root), create) {
             Err(Errno::EEXIST) => Ok(()),
             created => created,
-        },
+        }
     }
 }
 

@@ -44,7 +44,7 @@ impl<'a> NewRoot<'a> {
         shares_ipc: bool,
     ) -> io::Result<Self> {
         let copy_if = |is_wanted: bool, source| {
-            is_wanted.then(|| copy_mounts_at(Path::new(source))).transpose()
+            if is_wanted { copy_mounts_at(Path::new(source)).map(Some) } else { Ok(None) }
         };
         let new = NewRoot {
             spec,

@@ -326,7 +326,10 @@ impl Server {
             });
             let (request, descriptors) = match parsed {
                 Ok(Some(received)) => received,
-                Ok(None) => return self.close(token),
+                Ok(None) => {
+                    self.close(token);
+                    return;
+                }
                 Err(ReceiveError::Socket(error)) if error.kind() == io::ErrorKind::WouldBlock => {
                     return;
                 }
@@ -334,7 +337,8 @@ impl Server {
                     // After an invalid packet, later packets on this connection cannot be trusted
                     // either.
                     self.log_limited(format_args!("closed a connection: {}", Chain(&error)));
-                    return self.close(token);
+                    self.close(token);
+                    return;
                 }
             };
             if let Some(Source::Connection(connection)) = self.sources.get_mut(&token) {
@@ -552,7 +556,9 @@ impl Server {
         let fork_failed =
             |errno| syscall_refusal(errno, "create the process and its namespaces".to_owned());
         let request = self.buffer.get(..self.request_length).unwrap_or_default();
-        if let Some(confinement) = confinement.filter(|_| is_inline(request)) {
+        if let Some(confinement) = confinement
+            && is_inline(request)
+        {
             match self.zygotes.launch(
                 confinement,
                 &self.child_context,
@@ -646,7 +652,8 @@ impl Server {
     fn after_send(&mut self, token: u64, sent: Result<(), ConnectionLost>) {
         if let Err(ConnectionLost(reason)) = sent {
             self.log_limited(format_args!("closed a connection: {reason}"));
-            return self.close(token);
+            self.close(token);
+            return;
         }
         let Some(Source::Connection(connection)) = self.sources.get(&token) else { return };
         let writable = if connection.has_queued_packets() {

@@ -69,7 +69,8 @@ impl Launcher {
         let output =
             command.output().map_err(|source| UpgradeError::Run { path: path(), source })?;
         let line = String::from_utf8_lossy(&output.stdout);
-        let Some(formats) = parse_formats(&line).filter(|_| output.status.success()) else {
+        let formats = if output.status.success() { parse_formats(&line) } else { None };
+        let Some(formats) = formats else {
             let stderr = String::from_utf8_lossy(&output.stderr);
             let message = stderr.lines().next().map_or(output.status.to_string(), str::to_owned);
             return Err(UpgradeError::NoFormats { path: path(), message });

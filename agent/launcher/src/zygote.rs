@@ -56,7 +56,11 @@ impl ZygoteConfinement {
         // Init cannot keep a capability that is missing from the zygote's bounding set.
         let lacks_kill = init_needs_kill(spec) && spec.capabilities() & CAP_KILL == 0;
         let is_eligible = spec.use_zygote && !lacks_kill && spec.namespaces() == Namespaces::ALL;
-        (is_eligible && !spec.system_calls.is_empty()).then(|| ZygoteConfinement {
+        if !is_eligible || spec.system_calls.is_empty() {
+            return None;
+        }
+
+        Some(ZygoteConfinement {
             capabilities: spec.capabilities(),
             system_calls: spec.system_calls.clone(),
         })
@@ -207,7 +211,9 @@ fn run(request: &[u8], descriptors: Vec<OwnedFd>, child_context: &ChildContext) 
     // inherited both from the zygote. The exception is a container with a user namespace, because
     // entering the namespace resets the bounding set.
     spec.system_calls.clear();
-    if let Some(confinement) = spec.confinement.as_mut().filter(|_| !spec.user_namespace) {
+    if let Some(confinement) = &mut spec.confinement
+        && !spec.user_namespace
+    {
         confinement.capabilities = ALL_CAPABILITIES;
     }
     let devices = descriptors.pop_if(|_| needs_devices(&spec));

@@ -143,7 +143,9 @@ impl Bridge {
                 .map_err(failed_to("convert the filter for IP forwarding")),
         );
         let mut state = self.state.lock();
-        running.for_each(|lease| state.pool.insert(lease));
+        for lease in running {
+            state.pool.insert(lease);
+        }
         self.problem.send_replace(fs::read_to_string(&self.problem_file).ok());
         // Tasks on other networks may be using the tunnel.
         let has_tunnel = state.settings().is_some_and(|settings| settings.tunnel.is_some());
@@ -252,7 +254,9 @@ impl Bridge {
         let is_unused = state.host.is_some() && !state.pool.contains(number);
         drop(state);
         if is_unused {
-            indexes.into_iter().try_for_each(|index| links.delete(index))?;
+            for index in indexes {
+                links.delete(index)?;
+            }
         }
         Ok(())
     }

@@ -85,7 +85,9 @@ impl Cni {
             let definition = definition::find(&definitions, &membership.name)?;
             let endpoint =
                 definition.endpoint(format!("eth{position}"), membership, request.bandwidth)?;
-            endpoint.plugins.iter().try_for_each(|plugin| self.locate(plugin).map(drop))?;
+            for plugin in &endpoint.plugins {
+                self.locate(plugin)?;
+            }
             endpoints.push(endpoint);
         }
         Ok(endpoints)
@@ -102,15 +104,11 @@ impl Cni {
         let mut attachment = Attachment::default();
         for (endpoint, membership) in endpoints.iter_mut().zip(&request.networks) {
             let result = self.add_endpoint(id, endpoint).await?;
-            let network = membership.name.clone();
-            let ports = membership.ports.clone();
-            let addresses = result.addresses();
-            let gateway = result.gateway();
             attachment.interfaces.push(Interface {
-                network,
-                addresses,
-                gateway,
-                ports,
+                network: membership.name.clone(),
+                addresses: result.addresses(),
+                gateway: result.gateway(),
+                ports: membership.ports.clone(),
                 is_cluster: false,
             });
             if attachment.dns == Dns::default() {

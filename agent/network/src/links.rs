@@ -92,7 +92,8 @@ impl Links {
     /// Sets `flags`, and keeps the other flags.
     pub(crate) fn set_flags(&mut self, name: &str, flags: LinkFlags) -> io::Result<()> {
         let mut message = link_message(name, &[]);
-        (message.header.flags, message.header.change_mask) = (flags, flags);
+        message.header.flags = flags;
+        message.header.change_mask = flags;
         self.0.request(Message::SetLink(message), 0).map(drop)
     }
 

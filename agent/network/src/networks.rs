@@ -252,10 +252,10 @@ impl Shared {
         } else {
             (Attachment::default(), namespace)
         };
-        attachment
-            .interfaces
-            .iter()
-            .try_for_each(|interface| interface.check_address_families())?;
+
+        for interface in &attachment.interfaces {
+            interface.check_address_families()?;
+        }
         attachment.dns.search = [request.search_domains, attachment.dns.search].concat();
         attachment.api = request.api_port.map(|port| (LOCAL_ADDRESS, port).into());
         resources.servers = self.serve(id, &attachment)?;

@@ -161,7 +161,9 @@ impl ConnectionDriver {
         loop {
             self.dial();
             let due = self.timers.first().map(|(due, _, _)| *due);
-            if let Some(deadline) = due.filter(|_| due != armed_deadline) {
+            if let Some(deadline) = due
+                && due != armed_deadline
+            {
                 sleep.as_mut().reset(self.clock.instant(deadline));
                 armed_deadline = due;
             }
@@ -321,7 +323,7 @@ impl ConnectionDriver {
                 // Dropping the sender closes the agent's stream. `IncomingStream` then yields the
                 // end of that stream, which makes the agent reconnect.
                 DriverRequest::Close(link) => {
-                    drop(state.link.take_if(|(current, _)| *current == link))
+                    state.link.take_if(|(current, _)| *current == link);
                 }
                 DriverRequest::EndAt(due, container) => {
                     self.timers.insert((due, agent, Alarm::EndCommand(container)));

@@ -165,14 +165,10 @@ impl Machine {
             let message =
                 "simulated agents do not run executors; launch a task that has a command instead"
                     .to_owned();
-            return self.core.handle(
-                now,
-                Input::Container(ContainerEvent::LaunchFailed {
-                    stage: LaunchStage::Launch,
-                    container,
-                    message,
-                }),
-            );
+            let stage = LaunchStage::Launch;
+            let failed = ContainerEvent::LaunchFailed { stage, container, message };
+            self.core.handle(now, Input::Container(failed));
+            return;
         };
         let behaviour = CommandBehaviour::of(command);
         let pid = self.next_pid;

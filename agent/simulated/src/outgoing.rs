@@ -60,7 +60,10 @@ impl Sender {
         shared.waiting.push_back(message);
         let waker = shared.message_waker.take();
         drop(shared);
-        waker.into_iter().for_each(Waker::wake);
+
+        if let Some(waker) = waker {
+            waker.wake();
+        }
         Ok(())
     }
 }
@@ -71,7 +74,10 @@ impl Drop for Sender {
         shared.closed = true;
         let wakers = [shared.message_waker.take(), shared.close_waker.take()];
         drop(shared);
-        wakers.into_iter().flatten().for_each(Waker::wake);
+
+        for waker in wakers.into_iter().flatten() {
+            waker.wake();
+        }
     }
 }
 

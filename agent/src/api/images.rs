@@ -58,7 +58,9 @@ pub(super) fn pull(
         role: String::new(),
         progress: Some(progress),
     };
-    let (images, (reports, receiver)) = (images.clone(), mpsc::channel(1));
+
+    let images = images.clone();
+    let (reports, receiver) = mpsc::channel(1);
     let pull = async move {
         let report = async {
             while updates.changed().await.is_ok() {

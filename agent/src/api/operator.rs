@@ -55,7 +55,10 @@ async fn answer(context: Context, request: Request) -> Result<Response, HttpErro
     }
     let response_encoding = Encoding::accepted(&parts.headers)?;
     let encode = move |response: OperatorResponse| {
-        (response != OperatorResponse::default()).then(|| match response_encoding {
+        if response == OperatorResponse::default() {
+            return None;
+        }
+        Some(match response_encoding {
             Encoding::Json => json::to_vec(&response),
             Encoding::Protobuf => response.encode_to_vec(),
         })

@@ -59,7 +59,8 @@ pub(super) struct Cursor {
 
 impl Content {
     pub(super) fn dropped_bytes(&self) -> io::Result<u64> {
-        self.dropped.as_ref().map_or(Ok(0), |dropped| dropped.bytes(self.source.file()))
+        let Some(dropped) = &self.dropped else { return Ok(0) };
+        dropped.bytes(self.source.file())
     }
 
     /// Returns the next data, which is empty at the end, and the position at which it starts.

@@ -196,7 +196,8 @@ pub(super) async fn containers_json(
     let text = if filter == Filter::default() {
         measure_visible(context, caller, render).await
     } else {
-        let (view, caller) = (context.view.clone(), caller.clone());
+        let view = context.view.clone();
+        let caller = caller.clone();
         let measure =
             move || {
                 let viewer = view.seen_by(&caller);

@@ -38,7 +38,7 @@ impl Drivers {
             return Drivers(None);
         }
         // A container's own network already identifies the caller.
-        let tokens = context.tokens.clone().filter(|_| own_network.is_none());
+        let tokens = if own_network.is_none() { context.tokens.clone() } else { None };
         let (container, namespace) = own_network.unzip();
         let api = Api {
             executors: context.executors.clone(),
@@ -46,12 +46,15 @@ impl Drivers {
             container,
             namespace,
         };
-        let limits = context.limits;
-        let budget = context.budget.clone();
-        let executors = Executors::new(
-            api,
-            Config { limits, budget, message_bytes_max: MAX_EXECUTOR_BYTES, address, tokens },
-        );
+        let config = Config {
+            limits: context.limits,
+            budget: context.budget.clone(),
+            message_bytes_max: MAX_EXECUTOR_BYTES,
+            address,
+            tokens,
+        };
+        let executors = Executors::new(api, config);
+
         let recovered = context.view.v0_executors().into_iter();
         for driver in
             recovered.filter(|executor| in_network(&executor.container)).filter_map(driver_of)

@@ -77,7 +77,10 @@ impl Files {
             Some(real) => {
                 let (slaves, rest) = real.strip_prefix('/')?.split_once('/')?;
                 let (_agent, rest) = rest.split_once('/')?;
-                (slaves == "slaves").then_some(rest)?
+                if slaves != "slaves" {
+                    return None;
+                }
+                rest
             }
             None => path.strip_prefix('/').unwrap_or(path),
         };
@@ -92,8 +95,10 @@ impl Files {
         }
         let mut parts = relative.splitn(7, '/');
         let mut id_after = |segment: &str| {
-            let is_match = parts.next()? == segment;
-            is_match.then(|| parts.next()).flatten().filter(|id| !id.is_empty())
+            if parts.next()? != segment {
+                return None;
+            }
+            parts.next().filter(|id| !id.is_empty())
         };
         let framework = FrameworkId::from(id_after("frameworks")?);
         let executor = ExecutorId::from(id_after("executors")?);
@@ -108,7 +113,8 @@ impl Files {
             && let Some(id) =
                 self.view.container_in_pod(framework, executor, container.as_ref(), task)
         {
-            (parsed.container, parsed.path) = (Some(id), rest);
+            parsed.container = Some(id);
+            parsed.path = rest;
         }
         if child("containers/", parsed.path).is_some()
             && let Some(run) =
@@ -134,7 +140,9 @@ impl Files {
                 Some(ContainerId::from(name.as_str())).filter(|id| self.view.owner_of(id).is_some())
             };
             let Some(container) = launched.or_else(task) else { break };
-            (parsed.container, parsed.path) = (Some(container), rest);
+
+            parsed.container = Some(container);
+            parsed.path = rest;
         }
         parsed
     }

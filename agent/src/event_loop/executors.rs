@@ -236,10 +236,14 @@ impl Executors {
                 self.last_request += 1;
                 let request = RequestId(self.last_request);
                 self.requests.insert(request, (answer, bytes));
-                let stream = stream.map(|(stream, events)| {
-                    self.streams.insert(stream, ((&call.framework_id).into(), events));
-                    stream
-                });
+
+                let stream = match stream {
+                    Some((stream, events)) => {
+                        self.streams.insert(stream, ((&call.framework_id).into(), events));
+                        Some(stream)
+                    }
+                    None => None,
+                };
                 Input::ExecutorCall { request, stream, container, upid, call }
             }
         }

@@ -117,7 +117,9 @@ impl VolumeQueue {
         let volumes = Arc::clone(&self.volumes);
         let destroyed = batch.destroyed.clone();
         let task = spawn_blocking(move || {
-            destroyed.iter().for_each(|resources| volumes.remove(resources));
+            for resources in &destroyed {
+                volumes.remove(resources);
+            }
             volumes.finish_removals();
         });
         self.running = Some(Job { batch, task, deadline: Some(Instant::now() + self.timeout) });

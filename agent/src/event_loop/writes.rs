@@ -139,7 +139,10 @@ impl EventLoop {
             }
             Verdict::Discard => None,
         });
-        urgent.into_iter().for_each(|action| self.carry_out(action));
+
+        for action in urgent {
+            self.carry_out(action);
+        }
         for operation in failed_creations {
             self.handle_volumes_made(operation, Err(CreationError::DiskFull));
             self.needs_poll = true;

@@ -139,18 +139,17 @@ impl AccessFlags {
         identity: &Identity,
         work_dir: &Path,
     ) -> Result<Access, AccessError> {
-        let plaintext = match self.allow_plaintext {
-            true => Plaintext::Allowed,
-            // Third-party executors do not use TLS, so accept plaintext connections from this
-            // machine.
-            false => Plaintext::LocalOnly,
-        };
+        // Third-party executors do not use TLS, so always accept plaintext connections from this
+        // machine.
+        let plaintext =
+            if self.allow_plaintext { Plaintext::Allowed } else { Plaintext::LocalOnly };
         let acceptor = Acceptor::for_daemon(identity, plaintext)?;
         let can_identify = self.has_credential_source() || acceptor.is_some();
         let required_by_default = self.requires_authentication(can_identify);
-        let tokens = match self.authenticate_http_executors.unwrap_or(required_by_default) {
-            true => Some(ExecutorTokens::new(&self.executor_key(work_dir)?)),
-            false => None,
+        let tokens = if self.authenticate_http_executors.unwrap_or(required_by_default) {
+            Some(ExecutorTokens::new(&self.executor_key(work_dir)?))
+        } else {
+            None
         };
         let verifiers =
             Verifiers::read(self.http_credentials.as_deref(), self.jwt_keys.as_deref())?;

@@ -191,7 +191,7 @@ fn drivers_file(text: &str) -> Result<DriversFile, VolumeDriversError> {
 
 fn appc_prefix(text: &str) -> Result<String, &'static str> {
     let is_valid = ["http://", "https://", "/"].iter().any(|start| text.starts_with(start));
-    is_valid.then(|| text.to_owned()).ok_or("must begin with http://, https:// or /")
+    if is_valid { Ok(text.to_owned()) } else { Err("must begin with http://, https:// or /") }
 }
 
 fn image_name(text: &str) -> Result<String, String> {

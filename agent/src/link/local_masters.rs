@@ -98,7 +98,10 @@ impl LocalMasters {
         if local.peek().is_some() {
             self.local_addresses.lock().insert(address.as_str().to_owned());
         }
-        local.for_each(|address| accounts.reserve_daemon_port(address.port()));
+
+        for address in local {
+            accounts.reserve_daemon_port(address.port());
+        }
     }
 
     /// Connects to a master without TLS. If the master is on this machine, checks that a trusted

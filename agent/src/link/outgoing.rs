@@ -70,13 +70,17 @@ impl LinkHandle {
                 // Executor messages must not make the agent stop reading from the master, which
                 // affects all frameworks.
                 let has_capacity = queue_length(&self.outgoing) < OUTGOING_PAUSE / 2;
-                let held = self.memory.hold(&framework, principal, bytes, message);
-                let Some(message) = held.filter(|_| has_capacity) else {
-                    tracing::debug!(framework_id = %framework, "dropping an executor's message to its framework: too much data is \
-                         already queued for the master");
-                    return Ok(());
-                };
-                message
+                match self.memory.hold(&framework, principal, bytes, message) {
+                    Some(message) if has_capacity => message,
+                    _ => {
+                        tracing::debug!(
+                            framework_id = %framework,
+                            "dropping an executor's message to its framework: too much data is \
+                             already queued for the master"
+                        );
+                        return Ok(());
+                    }
+                }
             }
             _ => QueuedMessage::uncounted(message),
         };

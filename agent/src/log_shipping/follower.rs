@@ -137,7 +137,8 @@ impl Followers {
             stream.measured(None, has_ended);
             return Ok(None);
         };
-        let writes = (!has_ended).then(|| self.changes.follow(log.file()));
+
+        let writes = if has_ended { None } else { Some(self.changes.follow(log.file())) };
         // Measure even if inotify has no free watch, so that each retry ships the new output.
         stream.measured(Some(log.span()?), has_ended);
         writes.transpose()

@@ -58,7 +58,11 @@ pub(super) fn machine_name() -> Option<String> {
 /// agent that listens on all addresses keeps its `recorded` address for as long as the machine has
 /// that address.
 pub(super) fn hostname(listening: IpAddr, advertised: IpAddr, recorded: Option<&str>) -> String {
-    let recorded =
-        recorded.filter(|_| listening.is_unspecified()).and_then(|name| name.parse().ok());
-    recorded.filter(|&ip| is_local_address(ip).unwrap_or(false)).unwrap_or(advertised).to_string()
+    if listening.is_unspecified()
+        && let Some(ip) = recorded.and_then(|name| name.parse::<IpAddr>().ok())
+        && is_local_address(ip).unwrap_or(false)
+    {
+        return ip.to_string();
+    }
+    advertised.to_string()
 }

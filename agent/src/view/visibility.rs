@@ -48,14 +48,15 @@ impl View {
             Action::ViewRoles,
             Action::ViewContainers,
         ];
-        let sees_all = view_actions.into_iter().all(|action| caller.may_all(action));
-        let users = (!sees_all).then(|| {
-            let state = self.state.read();
-            let infos = state.frameworks.values().chain(&state.completed_frameworks);
-            let id = |info: &v1::FrameworkInfo| info.id.clone().unwrap_or_default().value;
-            infos.map(|info| (id(info), info.user.clone())).collect()
-        });
-        Viewer { caller, view: self, users }
+        if view_actions.into_iter().all(|action| caller.may_all(action)) {
+            return Viewer { caller, view: self, users: None };
+        }
+
+        let state = self.state.read();
+        let infos = state.frameworks.values().chain(&state.completed_frameworks);
+        let id = |info: &v1::FrameworkInfo| info.id.clone().unwrap_or_default().value;
+        let users = infos.map(|info| (id(info), info.user.clone())).collect();
+        Viewer { caller, view: self, users: Some(users) }
     }
 
     /// Checks that the caller may access the sandbox of an executor or command task. An executor id
@@ -106,13 +107,15 @@ impl State {
     /// search the tasks, so it is cheap enough to call for every task.
     fn sandbox_user(&self, entry: &Entry) -> Option<String> {
         let TaskView { framework_id, executor_id, container, info, .. } = &*entry.task;
-        let command = match executor_id.as_ref().filter(|_| !entry.task.has_own_container()) {
+        let command = match executor_id {
             // The sandbox belongs to the executor's user, whatever user the task names.
-            Some(id) => match self.find_executor(framework_id, id, container.as_ref()) {
-                Some(found) => &found.info.command,
-                None => &info.executor.as_ref()?.command,
-            },
-            None => &info.command,
+            Some(id) if !entry.task.has_own_container() => {
+                match self.find_executor(framework_id, id, container.as_ref()) {
+                    Some(found) => &found.info.command,
+                    None => &info.executor.as_ref()?.command,
+                }
+            }
+            _ => &info.command,
         };
         self.user_of_command(framework_id, command.as_ref())
     }

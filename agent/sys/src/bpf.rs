@@ -208,7 +208,7 @@ impl BpfMap {
     /// Calls `visit` with the key and values (as from [`get`](Self::get)) of every entry of a hash
     /// map. Takes one system call per few hundred entries. Entries added or removed meanwhile may
     /// be missed; every other entry is visited exactly once.
-    pub fn for_each(&self, mut visit: impl FnMut(&[u8], &[u8])) -> io::Result<()> {
+    pub fn visit_entries(&self, mut visit: impl FnMut(&[u8], &[u8])) -> io::Result<()> {
         let stride = self.value_length * self.copies;
         let mut capacity = BATCH;
         let mut keys = vec![0u8; capacity * self.key_length];

@@ -45,7 +45,9 @@ impl BaselineAllocator {
             let Some(mut smallest_share) = shares.peek_mut() else { break };
             let framework = smallest_share.0.1;
             let allocated = &mut self.allocated[framework as usize];
-            allocated.iter_mut().zip(amounts).for_each(|(sum, amount)| *sum += amount);
+            for (sum, amount) in allocated.iter_mut().zip(amounts) {
+                *sum += amount;
+            }
             smallest_share.0.0 = share(allocated, &self.total);
             self.offers.push(Offer { agent: agent as u32, framework, amounts: *amounts });
         }

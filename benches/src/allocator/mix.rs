@@ -123,7 +123,8 @@ fn simulate_sharing(lines: &mut [Line]) -> Result<Outcome> {
                 {
                     rest = remaining;
                     running[framework] += 1;
-                    (waited, started) = (waited + second - arrival, started + 1);
+                    waited += second - arrival;
+                    started += 1;
                     let task = Allocation { resources: task_resources.clone(), ..offer.clone() };
                     tasks_by_end_time
                         .entry(second + workload.length)
@@ -160,7 +161,8 @@ fn simulate_partitioning() -> Outcome {
                 && let Some(arrival) = queue.waiting.pop_front()
             {
                 running += 1;
-                (waited, started) = (waited + second - arrival, started + 1);
+                waited += second - arrival;
+                started += 1;
                 *tasks_by_end_time.entry(second + workload.length).or_default() += 1;
             }
             used += running as u64;

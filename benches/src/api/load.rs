@@ -276,7 +276,8 @@ impl Worker {
     /// taken the first task's permit.
     fn launch_on_next_offer(&mut self) {
         let Some(offer) = self.offers.pop_front() else {
-            return self.pending_launches.add_permits(1);
+            self.pending_launches.add_permits(1);
+            return;
         };
         let mut capacity = OfferCapacity::of(&offer);
         let mut task_infos = Vec::new();

@@ -127,7 +127,9 @@ impl Service {
             std::thread::sleep(PAUSE);
             let elapsed_ms = time_ms(|| {
                 drop(self.instances.remove(0));
-                self.accept(1).map(|successor| self.instances.extend(successor))
+                let successor = self.accept(1)?;
+                self.instances.extend(successor);
+                Ok(())
             })?;
             self.replacements_ms.push(elapsed_ms);
         }

@@ -31,10 +31,16 @@ impl Probe {
                 match event {
                     Event::Offers(_) => {
                         first_offer_sender.send_if_modified(|first| {
-                            first.is_none() && first.replace(Instant::now()).is_none()
+                            let is_first = first.is_none();
+                            if is_first {
+                                *first = Some(Instant::now());
+                            }
+                            is_first
                         });
                     }
-                    Event::Disconnected { .. } => drop(first_offer_sender.send_replace(None)),
+                    Event::Disconnected { .. } => {
+                        first_offer_sender.send_replace(None);
+                    }
                     _ => {}
                 }
             }

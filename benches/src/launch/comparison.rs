@@ -66,8 +66,8 @@ async fn measure_alternately(
             let rows = cost::measure(&mut drivers[side], &clusters[side], TASKS_PER_TURN).await?;
             results[side].resize_with(rows.len(), Vec::new);
             for (rounds, row) in results[side].iter_mut().zip(rows) {
-                let (build, Measurement { value, unit, note, .. }) =
-                    (["this", "other"][side], &row);
+                let build = ["this", "other"][side];
+                let Measurement { value, unit, note, .. } = &row;
                 eprintln!("  {build} build: {value:.3} {unit}; {note}");
                 rounds.push(row);
             }

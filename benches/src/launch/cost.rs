@@ -58,8 +58,8 @@ pub(super) async fn measure(
     let calls = [calls_master.events()?, calls_agent.events()?, calls_launcher.events()?];
 
     let per_task = |figures: [f64; 3]| figures.map(|figure| figure / tasks as f64);
-    let ([master_ms, agent_ms, launcher_ms], [master_calls, agent_calls, launcher_calls]) =
-        (per_task(cpu_ms), per_task(calls.map(|calls| calls as f64)));
+    let [master_ms, agent_ms, launcher_ms] = per_task(cpu_ms);
+    let [master_calls, agent_calls, launcher_calls] = per_task(calls.map(|calls| calls as f64));
     Ok(vec![
         row(
             "launch/cost-processor",

@@ -38,9 +38,9 @@ pub(super) async fn measure(driver: &mut Driver, sizes: &Sizes) -> Result<Vec<Me
         conditions: conditions.clone(),
         note,
     };
-    let extremes = mezzo_rates
-        .iter()
-        .fold((f64::MAX, 0f64), |(least, most), rate| (least.min(*rate), most.max(*rate)));
+
+    let worst = mezzo_rates.iter().copied().fold(f64::MAX, f64::min);
+    let best = mezzo_rates.iter().copied().fold(0.0, f64::max);
     let processors = std::thread::available_parallelism()?;
     Ok(vec![
         row(
@@ -51,7 +51,7 @@ pub(super) async fn measure(driver: &mut Driver, sizes: &Sizes) -> Result<Vec<Me
                 "median of {} batches of {} `true` tasks, from the first ACCEPT to the last TASK_FINISHED, on \
                  {processors} CPUs; worst batch {:.0} tasks/s, best {:.0} tasks/s; baseline: sequential vfork, exec \
                  and wait, without isolation",
-                sizes.batches, sizes.batch, extremes.0, extremes.1,
+                sizes.batches, sizes.batch, worst, best,
             ),
         ),
         row(

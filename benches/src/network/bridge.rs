@@ -33,7 +33,9 @@ const DOWNLOAD_TIME: Duration = Duration::from_secs(1);
 /// # Errors
 /// The registry or the cluster cannot be started, or a task or a container fails.
 pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
-    isolated(|| measure(sizes))?.into_iter().for_each(report);
+    for measurement in isolated(|| measure(sizes))? {
+        report(measurement);
+    }
     Ok(())
 }
 
@@ -107,9 +109,10 @@ impl Bench {
         std::thread::scope(|scope| {
             let threads =
                 commands.map(|mut command| scope.spawn(move || run_command(&mut command)));
-            threads
-                .into_iter()
-                .try_for_each(|thread| thread.join().ok().context("a thread panicked")?)
+            for thread in threads {
+                thread.join().ok().context("a thread panicked")??;
+            }
+            anyhow::Ok(())
         })?;
         Ok(PODMAN_BATCH as f64 / begin.elapsed().as_secs_f64())
     }

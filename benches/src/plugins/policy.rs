@@ -75,7 +75,8 @@ fn microseconds_per_offer(fixture: &mut Fixture, plugin: Plugin) -> Result<f64> 
     for second in 1..=SECONDS_PER_ROUND {
         fixture.advance(Duration::from_secs(1));
         // The master validates a policy outside the allocator's thread.
-        let policy = (plugin == Plugin::Changing).then(|| policy(second)).transpose()?;
+        let policy = if plugin == Plugin::Changing { Some(policy(second)?) } else { None };
+
         let begin = Instant::now();
         let (offers, _) = fixture.cycle();
         if plugin != Plugin::Absent {

@@ -49,7 +49,9 @@ impl Outage {
     /// loss. Killing their processes would delay the observers.
     pub fn begin(site: &Site, lost: &[Ipv4Addr]) -> Result<Self> {
         let begin = Instant::now();
-        lost.iter().try_for_each(|ip| site.machine(*ip).disconnect())?;
+        for ip in lost {
+            site.machine(*ip).disconnect()?;
+        }
         Ok(Self { lost: lost.to_vec(), begin })
     }
 
@@ -64,11 +66,17 @@ impl Outage {
     pub fn until_capacity(&self, visitors: &Visitors) -> Result<Duration> {
         eventually("responses of all instances", || {
             let mut instances = BTreeSet::new();
-            visitors.since(self.begin).into_iter().find_map(|visit| {
-                let instance = visit.text.parse::<SocketAddrV4>().ok();
-                instances.extend(instance.filter(|instance| !self.lost.contains(instance.ip())));
-                (instances.len() == REPLICAS).then(|| visit.ended - self.begin)
-            })
+            for visit in visitors.since(self.begin) {
+                if let Ok(instance) = visit.text.parse::<SocketAddrV4>()
+                    && !self.lost.contains(instance.ip())
+                {
+                    instances.insert(instance);
+                }
+                if instances.len() == REPLICAS {
+                    return Some(visit.ended - self.begin);
+                }
+            }
+            None
         })
     }
 

@@ -117,7 +117,10 @@ pub fn fairness(sizes: &Sizes, report: Report<'_>) -> Result<()> {
         let end = begin + Duration::from_secs(sizes.seconds.into());
         let run = async |mode| {
             let mut client = Client::connect(fixture.address(), mode).await?;
-            (0..agents * (sizes.seconds + 5)).for_each(|_| client.submit(1, 1.0, 1));
+            for _ in 0..agents * (sizes.seconds + 5) {
+                client.submit(1, 1.0, 1);
+            }
+
             let mut finished = Vec::new();
             for deadline in [begin, end] {
                 while Instant::now() < deadline {

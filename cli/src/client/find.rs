@@ -87,7 +87,11 @@ pub(crate) fn listed_tasks<'t>(
 /// Returns whether `id` begins with `part` without splitting a number: `web.1` does not match
 /// `web.10`, which is another task.
 fn has_id_prefix(id: &str, part: &str) -> bool {
-    let Some(rest) = id.strip_prefix(part).filter(|_| !part.is_empty()) else { return false };
+    if part.is_empty() {
+        return false;
+    }
+    let Some(rest) = id.strip_prefix(part) else { return false };
+
     // Check whether the prefix cuts a number in two, as `S1` does in `S10`. `before` is the
     // prefix's last word without its leading letters (`1`), and `after` is the rest of that word in
     // the id (`0`).
@@ -121,14 +125,16 @@ fn ambiguous(wanted: &str, matching_tasks: &[&Task]) -> Failure {
 
 /// Returns the note that says which task was chosen, if several tasks match.
 fn choice_note(wanted: &str, chosen: &Task, matches: usize) -> Option<String> {
+    if matches <= 1 {
+        return None;
+    }
+
     let rule = if is_terminal(chosen.state()) { "most recently ended" } else { "active" };
-    (matches > 1).then(|| {
-        format!(
-            "{matches} tasks match {wanted:?}; using the {rule} task, {} (framework {})\n\
-             to select another task, give its full id and --framework ID",
-            chosen.task_id.value, chosen.framework_id.value
-        )
-    })
+    Some(format!(
+        "{matches} tasks match {wanted:?}; using the {rule} task, {} (framework {})\n\
+         to select another task, give its full id and --framework ID",
+        chosen.task_id.value, chosen.framework_id.value
+    ))
 }
 
 /// Returns the time of the newest status, in seconds since 1970.

@@ -90,16 +90,20 @@ async fn remove(agents: &Agents<'_>, image: &str) -> Result<(), Failure> {
         .remove_image(image)
         .await
     {
+        Ok(()) => {
+            note(&format!("{host}: removed {image}"));
+            Ok(true)
+        }
         Err(error) if error.is_not_found() => Ok(false),
-        removed => removed.inspect(|()| note(&format!("{host}: removed {image}"))).map(|()| true),
+        Err(error) => Err(error),
     };
     let outcomes = agents.for_each_agent(remove).await?;
     outcomes.check()?;
-    match outcomes.results.contains(&true) {
-        true => Ok(()),
-        false => Err(Failure::new(format!("no agent has the image {image:?}"))
-            .hint("`mezzo images` lists the stored images")),
+    if !outcomes.results.contains(&true) {
+        return Err(Failure::new(format!("no agent has the image {image:?}"))
+            .hint("`mezzo images` lists the stored images"));
     }
+    Ok(())
 }
 
 /// The JSON form of an image on one agent.

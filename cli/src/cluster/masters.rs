@@ -97,9 +97,10 @@ impl Row for MasterRow {
             if self.votes { "yes" } else { "no" }.to_owned(),
             self.behind.to_string(),
             self.release.clone().unwrap_or_else(|| "-".to_owned()),
-            match self.format == self.cluster_format {
-                true => self.format.to_string(),
-                false => format!("{} of {}", self.cluster_format, self.format),
+            if self.format == self.cluster_format {
+                self.format.to_string()
+            } else {
+                format!("{} of {}", self.cluster_format, self.format)
             },
         ]
     }

@@ -65,7 +65,7 @@ impl GrantFlags {
         let permissions = self.permissions.or(current.map(Grant::permissions));
         let permissions = permissions.unwrap_or(PermissionSet::Developer);
         let current_roles =
-            current.filter(|_| permissions != PermissionSet::Admin).map(Grant::roles);
+            if permissions == PermissionSet::Admin { None } else { current.map(Grant::roles) };
         let roles = self.roles.or(current_roles.map(Vec::from));
         let users = self.unix_users.or(current.map(|grant| grant.users().to_vec()));
         Grant::new(permissions, roles.unwrap_or_default(), users.unwrap_or_default())

@@ -68,7 +68,8 @@ fn prepare(
     flags: &mut mezzo_scheduler_shell::Flags,
 ) -> Result<(ServiceManager, Signals), Failure> {
     init_logging(logging.log_level.as_deref()).map_err(failure)?;
-    (flags.master, flags.identity) = (global.master.clone(), global.identity.clone());
+    flags.master.clone_from(&global.master);
+    flags.identity.clone_from(&global.identity);
     Ok((ServiceManager::from_environment().map_err(failure)?, Signals::listen()?))
 }
 

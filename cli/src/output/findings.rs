@@ -104,7 +104,9 @@ fn section(findings: &[Finding]) -> String {
             Level::Error => "ERROR",
         };
         text += &line(level, check.as_str(), message);
-        text.extend(remedy.as_ref().map(|remedy| line("", "  remedy:", remedy)));
+        if let Some(remedy) = remedy {
+            text += &line("", "  remedy:", remedy);
+        }
     }
     text
 }

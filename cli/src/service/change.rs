@@ -170,11 +170,11 @@ async fn follow(
     let mut changes = client.events("/v1/changes").await?;
     loop {
         let latest = show::fetch(client, &status.name).await?;
-        latest
-            .reasons
-            .iter()
-            .filter(|reason| !status.reasons.contains(reason))
-            .for_each(|reason| note(reason));
+        for reason in &latest.reasons {
+            if !status.reasons.contains(reason) {
+                note(reason);
+            }
+        }
         *status = latest;
         if is_over(status) {
             return Ok(());

@@ -264,7 +264,7 @@ pub(super) struct Stop {
 fn parse_name(text: &str) -> Result<String, &'static str> {
     let is_plain = !text.is_empty()
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
-    is_plain.then(|| text.to_owned()).ok_or("use lower-case letters, digits and dashes")
+    if is_plain { Ok(text.to_owned()) } else { Err("use lower-case letters, digits and dashes") }
 }
 
 fn parse_range(text: &str) -> Result<(u32, u32), ParseIntError> {

@@ -76,10 +76,10 @@ pub(super) async fn show(client: &Client, package: Option<String>) -> Result<(),
         summary.parameters.into_iter().map(|(name, parameter)| ParameterRow(name, parameter)),
     );
     print_text(&table(&parameters))?;
-    summary
-        .plans
-        .iter()
-        .try_for_each(|(name, description)| print_text(&format!("\nPlan {name}: {description}\n")))
+    for (name, description) in &summary.plans {
+        print_text(&format!("\nPlan {name}: {description}\n"))?;
+    }
+    Ok(())
 }
 
 /// Skips hidden files and subdirectories, such as `.git`.

@@ -155,9 +155,12 @@ pub(super) async fn endpoints(
     if client.global.output == Format::Json {
         return print_json(&all);
     }
-    all.endpoints.iter().try_for_each(|(key, value)| print_text(&format!("{key}: {value}\n")))?;
-    all.files.keys().for_each(|file| {
-        note(&format!("`mezzo service endpoints {name} {file}` prints a file for clients"))
-    });
+
+    for (key, value) in &all.endpoints {
+        print_text(&format!("{key}: {value}\n"))?;
+    }
+    for file in all.files.keys() {
+        note(&format!("`mezzo service endpoints {name} {file}` prints a file for clients"));
+    }
     Ok(())
 }

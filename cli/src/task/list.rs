@@ -109,16 +109,19 @@ pub(crate) async fn tasks(global: &Global, arguments: &PsArguments) -> Result<()
             .with_disk_usage(usage.of(task))
             .with_silence(conditions.silence_of_task(task), now)
     }));
-    let connected = frameworks.frameworks.iter().filter(|framework| framework.connected);
-    let infos = connected.map(|framework| &framework.framework_info).filter(|info| {
-        framework
-            .as_ref()
-            .is_none_or(|id| info.id.as_ref().is_some_and(|info_id| info_id.value == *id))
-    });
-    rows.extend(infos.filter(|_| arguments.pod.is_none()).filter_map(|info| {
-        let waiting = WaitingTasks::from_labels(info)?;
-        Some(TaskRow::waiting(info, &waiting, waiting.reason(&agents.agents)))
-    }));
+
+    if arguments.pod.is_none() {
+        let connected = frameworks.frameworks.iter().filter(|framework| framework.connected);
+        for info in connected.map(|framework| &framework.framework_info) {
+            let is_selected = framework
+                .as_ref()
+                .is_none_or(|id| info.id.as_ref().is_some_and(|info_id| info_id.value == *id));
+            if is_selected && let Some(waiting) = WaitingTasks::from_labels(info) {
+                rows.push(TaskRow::waiting(info, &waiting, waiting.reason(&agents.agents)));
+            }
+        }
+    }
+
     rows.sort_by(|a, b| a.sort_key().cmp(&b.sort_key()));
     if is_narrow {
         return output::print_text(&TaskRow::narrow_table(&rows, &short_names::machines(&agents)));
@@ -128,7 +131,8 @@ pub(crate) async fn tasks(global: &Global, arguments: &PsArguments) -> Result<()
 
 /// Returns the id of the task's pod, if it runs in a pod.
 pub(crate) fn pod_of(task: &v1::Task) -> Option<&str> {
-    task.executor_id.as_ref().filter(|_| task.in_pod()).map(|id| id.value.as_str())
+    let id = task.executor_id.as_ref()?;
+    task.in_pod().then_some(id.value.as_str())
 }
 
 /// Iterates over all tasks. While a task of a removed framework shuts down, the master lists it

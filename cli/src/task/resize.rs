@@ -46,10 +46,20 @@ pub(crate) struct ResizeArguments {
 
 impl ResizeArguments {
     fn size(&self) -> TaskSize {
-        let size = self.cpus.into_iter().fold(TaskSize::new(), TaskSize::cpus);
-        let size = self.mem.into_iter().fold(size, TaskSize::mem);
-        let size = self.cpu_limit.into_iter().fold(size, TaskSize::cpu_limit);
-        self.mem_limit.into_iter().fold(size, TaskSize::mem_limit)
+        let mut size = TaskSize::new();
+        if let Some(cpus) = self.cpus {
+            size = size.cpus(cpus);
+        }
+        if let Some(mem) = self.mem {
+            size = size.mem(mem);
+        }
+        if let Some(limit) = self.cpu_limit {
+            size = size.cpu_limit(limit);
+        }
+        if let Some(limit) = self.mem_limit {
+            size = size.mem_limit(limit);
+        }
+        size
     }
 }
 

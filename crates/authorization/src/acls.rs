@@ -325,7 +325,11 @@ impl Acls {
         if objects.peek().is_none() {
             return self.check_any(principal, action);
         }
-        objects.try_for_each(|object| self.check(principal, action, Some(object)))
+
+        for object in objects {
+            self.check(principal, action, Some(object))?;
+        }
+        Ok(())
     }
 
     /// Checks that `principal` may perform `action` on at least one object.

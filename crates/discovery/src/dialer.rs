@@ -88,7 +88,8 @@ impl<'a, C, E> Dialer<'a, C, E> {
 
     fn next_repetition(&mut self) -> Option<Address> {
         self.repetitions += 1;
-        self.reachable.pop_front().filter(|_| self.repetitions <= REPETITIONS_MAX)
+        let address = self.reachable.pop_front()?;
+        (self.repetitions <= REPETITIONS_MAX).then_some(address)
     }
 }
 

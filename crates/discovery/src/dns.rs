@@ -55,10 +55,11 @@ impl Resolver {
             let host = host.strip_suffix('.').unwrap_or(&host);
             Address::parse(&format!("{host}:{}", srv.port), srv.port).ok()
         }));
-        match targets.is_empty() {
-            true => Err(DetectError::NoSrv { name: name.to_owned() }),
-            false => Ok(targets),
+
+        if targets.is_empty() {
+            return Err(DetectError::NoSrv { name: name.to_owned() });
         }
+        Ok(targets)
     }
 
     fn build(&self) -> Result<TokioResolver, NetError> {

@@ -53,17 +53,17 @@ impl Locator {
                 .map_err(|source| LocatorError::ZooKeeper { source });
         }
         if let Some(path) = text.strip_prefix("file://") {
-            return match Path::new(path).has_root() {
-                true => Ok(Locator::File(PathBuf::from(path))),
-                false => Err(LocatorError::RelativePath),
-            };
+            if !Path::new(path).has_root() {
+                return Err(LocatorError::RelativePath);
+            }
+            return Ok(Locator::File(PathBuf::from(path)));
         }
         if let Some(name) = text.strip_prefix("srv://") {
             let name = name.trim_end_matches('/');
-            return match is_domain_name(name) {
-                true => Ok(Locator::Srv(name.to_owned())),
-                false => Err(LocatorError::Srv { text: text.to_owned() }),
-            };
+            if !is_domain_name(name) {
+                return Err(LocatorError::Srv { text: text.to_owned() });
+            }
+            return Ok(Locator::Srv(name.to_owned()));
         }
         let addresses = Vec::from_iter(text.split(',').take(MAX_ADDRESSES + 1));
         if addresses.len() > MAX_ADDRESSES {

@@ -52,8 +52,12 @@ impl Term {
 
 /// Returns the new leader that the response to a long poll names.
 pub fn successor_in<B>(response: &Response<B>) -> Option<Address> {
+    if response.status() != StatusCode::OK {
+        return None;
+    }
+
     let leader = response.headers().get(LEADER_METADATA)?.to_str().ok()?;
-    Address::parse(leader, MASTER_PORT).ok().filter(|_| response.status() == StatusCode::OK)
+    Address::parse(leader, MASTER_PORT).ok()
 }
 
 impl Detector {

@@ -166,10 +166,10 @@ fn check_path(path: &str) -> Result<String, BadZooKeeperUrl> {
         !matches!(part, "" | "." | "..")
             && !part.contains(|c: char| c.is_control() || c == '\u{fffd}')
     };
-    match path.split('/').skip(1).all(is_valid) {
-        true => Ok(path.to_owned()),
-        false => Err(BadZooKeeperUrl::PathSegment),
+    if !path.split('/').skip(1).all(is_valid) {
+        return Err(BadZooKeeperUrl::PathSegment);
     }
+    Ok(path.to_owned())
 }
 
 /// Formats the URL with `***` in place of the password.

@@ -41,7 +41,9 @@ pub fn init(
     let (ca, roster) = match master.filter(|(_, directory)| directory.is_enrolled()) {
         Some((_, directory)) => (directory.ca()?, directory.roster()?),
         None => {
-            master.map(|(_, directory)| directory.mark_new_cluster()).transpose()?;
+            if let Some((_, directory)) = master {
+                directory.mark_new_cluster()?;
+            }
             (Ca::generate()?, Roster { masters: vec![address.to_owned()], ..Roster::default() })
         }
     };

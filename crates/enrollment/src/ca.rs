@@ -155,7 +155,8 @@ fn params(name: &str, hosts: Vec<String>, lifetime: Duration) -> Result<Certific
     // refuses that.
     params.serial_number = Some(SerialNumber::from_slice(Uuid::new_v4().as_bytes()));
     let now = OffsetDateTime::now_utc();
-    (params.not_before, params.not_after) = (now - BACKDATE, now + lifetime.min(CA_LIFETIME));
+    params.not_before = now - BACKDATE;
+    params.not_after = now + lifetime.min(CA_LIFETIME);
     Ok(params)
 }
 

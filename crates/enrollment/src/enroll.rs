@@ -64,7 +64,10 @@ pub async fn join(
 }
 
 pub(crate) fn install(directories: &[(Holder, Directory)], response: &JoinResponse) -> Result<()> {
-    directories.iter().try_for_each(|(holder, directory)| directory.install(*holder, response))
+    for (holder, directory) in directories {
+        directory.install(*holder, response)?;
+    }
+    Ok(())
 }
 
 /// Renews a user's certificate and list of masters, unless that happened recently. Works after the

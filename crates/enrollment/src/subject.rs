@@ -118,10 +118,10 @@ impl Machine {
         let name = host.trim_end_matches('.').to_ascii_lowercase();
         let is_reserved =
             name.rsplit_once('.').is_some_and(|(_, top)| RESERVED_DOMAINS.contains(&top));
-        match DnsName::try_from(name.as_str()).is_ok() && !is_reserved {
-            true => Ok(name),
-            false => Err(NameError::Host(host.to_owned())),
+        if DnsName::try_from(name.as_str()).is_err() || is_reserved {
+            return Err(NameError::Host(host.to_owned()));
         }
+        Ok(name)
     }
 
     /// Returns the name and the hosts.

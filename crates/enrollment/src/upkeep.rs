@@ -74,7 +74,8 @@ impl Upkeep {
         let enrollment = directory.enrollment()?;
         let identity = identity.clone();
         let is_master = enrollment.subject.holder == Holder::Master;
-        let ca = is_master.then(|| directory.ca()).transpose()?.map(Arc::new);
+        let ca = if is_master { Some(Arc::new(directory.ca()?)) } else { None };
+
         identity.roster().replace(&directory.roster()?);
         let rosters = identity.roster().subscribe();
         let is_renewed = watch::Sender::new(false);

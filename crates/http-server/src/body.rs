@@ -95,18 +95,19 @@ pub async fn read_body(
     let mut buffer = BytesMut::new();
     loop {
         let received = only_chunk.as_ref().map_or(buffer.len(), Bytes::len);
-        let frame = match body.is_end_stream() {
+        let frame = if body.is_end_stream() {
             // The whole body has arrived, so apply no timeout. This read may still wait, because
             // the connection limits how many responses are prepared at once; see `response_slots`.
-            true => body.frame().await,
+            body.frame().await
+        } else {
             // Cancel-safe: a frame is either received in full or stays in the body.
-            false => tokio::select! {
+            tokio::select! {
                 biased;
                 frame = body.frame() => frame,
                 reason = poll_fn(|context| partial.poll_aborted(context)) => {
                     return Err(abort_error(reason, received));
                 }
-            },
+            }
         };
         let length = match &frame {
             Some(Ok(frame)) => frame.data_ref().map_or(0, Bytes::len),

@@ -56,7 +56,11 @@ impl<K: Ord + Clone> Budget<K> {
 
     /// Charges `amount` to a holder if it fits. Otherwise returns false.
     pub fn try_take(&mut self, holder: &K, amount: usize) -> bool {
-        self.fits(holder, amount).then(|| self.take(holder, amount)).is_some()
+        let fits = self.fits(holder, amount);
+        if fits {
+            self.take(holder, amount);
+        }
+        fits
     }
 
     /// Gives back `amount`, but no more than the holder has taken.

@@ -46,8 +46,14 @@ mod tests {
     fn refills_at_the_rate_but_never_beyond_the_burst() {
         let rate = Rate { per_second: NonZeroU64::new(10).unwrap(), burst: 5 };
         let mut bucket = TokenBucket::default();
-        let take_all =
-            |now_ms: u64| (0..9).filter(|_| bucket.try_take(now_ms * 1_000_000, rate, 1)).count();
+        let take_all = |now_ms: u64| {
+            let mut taken = 0;
+            for _ in 0..9 {
+                taken += usize::from(bucket.try_take(now_ms * 1_000_000, rate, 1));
+            }
+            taken
+        };
+
         assert_eq!([0, 99, 100, 350, 9_000].map(take_all), [5, 0, 1, 2, 5]);
         assert!(!bucket.is_full(9_499_999_999) && bucket.is_full(9_500_000_000));
     }

@@ -79,7 +79,10 @@ impl AgentPlugins {
             record.container.pid = pid;
             self.table.insert(record);
         }
-        stored.keys().for_each(|id| self.store.remove_record(id));
+
+        for id in stored.keys() {
+            self.store.remove_record(id);
+        }
     }
 
     /// Keeps all plugins connected and synchronized until the future is dropped. Start it after
@@ -118,7 +121,8 @@ impl AgentPlugins {
             hooks.environment.extend(environment);
         }
         self.table.with(&container.id, |record| {
-            (record.container.labels, record.labels) = (container.labels, hooks.labels.clone());
+            record.container.labels = container.labels;
+            record.labels = hooks.labels.clone();
         });
         Ok(hooks)
     }
@@ -136,7 +140,8 @@ impl AgentPlugins {
         let mut all = Isolation::default();
         let mut owners = BTreeMap::new();
         self.table.with(id, |Record { container, .. }| {
-            (container.sandbox, container.cgroups) = (sandbox, cgroups);
+            container.sandbox = sandbox;
+            container.cgroups = cgroups;
         });
         let Some(container) = self.table.container(id) else { return Ok(all) };
         for plugin in self.selected(&container) {
@@ -184,8 +189,11 @@ impl AgentPlugins {
     /// # Errors
     /// A plugin failed, or could not learn of the new resources.
     pub async fn update(&self, id: &str, resources: &Resources) -> Result<(), PluginError> {
-        let before = self.table.container(id).filter(|_| !self.is_empty());
-        let Some(before) = before else { return Ok(()) };
+        if self.is_empty() {
+            return Ok(());
+        }
+        let Some(before) = self.table.container(id) else { return Ok(()) };
+
         let container = Container { resources: amounts(resources), ..before.clone() };
         if let Some(plugin) = self.plugins.iter().find(|plugin| plugin.misses(&before, &container))
         {
@@ -250,8 +258,8 @@ impl AgentPlugins {
     }
 
     fn save(&self, id: &str) -> Result<(), PluginError> {
-        let record = self.table.with(id, |record| record.clone());
-        record.map_or(Ok(()), |record| self.store.save_record(&record).map_err(PluginError::Store))
+        let Some(record) = self.table.with(id, |record| record.clone()) else { return Ok(()) };
+        self.store.save_record(&record).map_err(PluginError::Store)
     }
 }
 

@@ -29,7 +29,9 @@ impl Monitor {
     pub fn register(&self, metrics: &Metrics) {
         let monitor = self.clone();
         metrics.family_source(move |families| {
-            monitor.0.lock().iter().for_each(|health| health.export(families));
+            for health in monitor.0.lock().iter() {
+                health.export(families);
+            }
         });
     }
 }

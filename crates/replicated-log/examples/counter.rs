@@ -56,7 +56,9 @@ async fn main() -> Result<(), Failure> {
         let config = Config { founders: vec![1, 2, 3], state: Some(state), ..Config::new(id) };
         let (log, events) = Log::start_with(store.clone(), &config, 0, |inbox| {
             let peers = grpc::Peers::new(inbox, tokio::runtime::Handle::current());
-            (1..).zip(&urls).for_each(|(id, url)| peers.set(id, url.parse().expect("an address")));
+            for (id, url) in (1..).zip(&urls) {
+                peers.set(id, url.parse().expect("an address"));
+            }
             Box::new(peers)
         })?;
         let server = Server::builder().add_service(grpc::service(log.inbox()));
@@ -66,6 +68,8 @@ async fn main() -> Result<(), Failure> {
     for (_, node) in &mut nodes {
         done.push(node.await??); // Keep each node running until all have the last entry.
     }
-    std::mem::forget(stores); // A thread that closes RocksDB while the process exits would abort it.
+
+    // A thread that closes RocksDB while the process exits would abort it.
+    std::mem::forget(stores);
     Ok(())
 }

@@ -48,7 +48,9 @@ fn start(
     let handle = runtime.handle().clone();
     let (log, events) = Log::start_with(store, &config, 0, |inbox| {
         let peers = Peers::new(inbox, handle);
-        endpoints.into_iter().for_each(|(id, endpoint)| peers.set(id, endpoint));
+        for (id, endpoint) in endpoints {
+            peers.set(id, endpoint);
+        }
         Box::new(peers)
     })?;
     let server = Server::builder().add_service(service(log.inbox()));
@@ -123,7 +125,11 @@ fn round(root: &Path) -> Result<Duration, Failure> {
 fn main() -> Result<(), Failure> {
     let mut arguments = std::env::args().skip(1);
     let parent = arguments.next().map_or_else(std::env::temp_dir, Into::into);
-    let rounds = arguments.next().map_or(Ok(10), |rounds| rounds.parse())?;
+    let rounds = match arguments.next() {
+        Some(rounds) => rounds.parse()?,
+        None => 10,
+    };
+
     let mut durations = Vec::new();
     for _ in 0..rounds {
         let root = tempfile::tempdir_in(&parent)?;

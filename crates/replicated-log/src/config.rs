@@ -156,7 +156,9 @@ impl Config {
         founders.sort_unstable();
         let mut hash = Sha256::new();
         hash.update((founders.len() as u64).to_be_bytes());
-        founders.iter().for_each(|founder| hash.update(founder.to_be_bytes()));
+        for founder in &founders {
+            hash.update(founder.to_be_bytes());
+        }
         hash.update(&self.bootstrap_data);
         Some(FoundingTag(hash.finalize().into()))
     }

@@ -21,10 +21,11 @@ const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/written.txt");
 const GROUP: GroupId = GroupId([7; 16]);
 
 fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
+    let mut text = String::new();
+    for byte in bytes {
         write!(text, "{byte:02x}").expect("a string");
-        text
-    })
+    }
+    text
 }
 
 /// Compares (name, bytes) pairs with the golden file.
@@ -42,7 +43,8 @@ fn check(found: &[(String, String)]) {
     }
     if std::env::var_os("MEZZO_RECORD").is_some() && !new_lines.is_empty() {
         text.push_str(&new_lines);
-        return std::fs::write(FILE, text).expect("written");
+        std::fs::write(FILE, text).expect("written");
+        return;
     }
     assert!(
         new_lines.is_empty(),
@@ -126,7 +128,9 @@ fn snapshot_encoding_is_stable() {
     let header_frame = header.encode();
     let rest = frame::rest_frame(b" that goes on");
     let mut checksum = Checksum::default();
-    [&header_frame, &records_frame, &rest].into_iter().for_each(|frame| checksum.add(frame));
+    for frame in [&header_frame, &records_frame, &rest] {
+        checksum.add(frame);
+    }
     checksum.records += 2;
     let frames = [
         ("header", &header_frame),

@@ -106,12 +106,13 @@ impl Inspection {
             Ok(entry) => {
                 let fault =
                     format!("log entry {} is stored under the wrong key {key:02x?}", entry.index);
-                return self.faults.push(fault);
+                self.faults.push(fault);
+                return;
             }
             Err(error) => {
-                return self
-                    .faults
+                self.faults
                     .push(format!("the log entry with key {key:02x?} cannot be decoded: {error}"));
+                return;
             }
         };
         let last = self.last();
@@ -246,7 +247,9 @@ mod tests {
                 let store = store(&dir);
                 let mut batch = Batch::new();
                 for (family, records) in FAMILIES.into_iter().zip([state, entries]) {
-                    records.into_iter().for_each(|(key, value)| batch.add_put(family, key, value));
+                    for (key, value) in records {
+                        batch.add_put(family, key, value);
+                    }
                 }
                 store.write_and_sync(batch).expect("writes");
                 let open_error = LogStorage::open(store, &Config::new(5), applied).map(drop).err();

@@ -117,7 +117,10 @@ impl Source for Snapshot<'_> {
 /// from a damaged store. All other column families appear empty.
 impl Source for &FamilyContents {
     fn value(&self, family: &str, key: &[u8]) -> Result<Option<Vec<u8>>, ReadError> {
-        Ok((family == STATE).then(|| self.get(key).cloned()).flatten())
+        if family != STATE {
+            return Ok(None);
+        }
+        Ok(self.get(key).cloned())
     }
 }
 

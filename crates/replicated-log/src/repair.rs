@@ -107,8 +107,11 @@ pub fn force_new_group(
 ) {
     let mut hard_state = decode_record::<HardState>(state, HARD_STATE).unwrap_or_default();
     let base = decode_record::<SnapshotMetadata>(state, BASE).unwrap_or_default();
+
+    hard_state.term = term.max(hard_state.term + 1);
     // Clear the vote, because it was cast in the old group.
-    (hard_state.term, hard_state.vote) = (term.max(hard_state.term + 1), raft::INVALID_ID);
+    hard_state.vote = raft::INVALID_ID;
+
     let last = entries.keys().next_back().and_then(|key| key.as_slice().try_into().ok());
     let last = last.map_or(base.index, u64::from_be_bytes);
     put_single_node_group(state, node_id, hard_state, base, last);
@@ -232,7 +235,9 @@ mod tests {
         add_learner.data = MembershipChange::AddLearner(4).to_raft().encode_to_vec();
         add_learner.set_entry_type(EntryType::EntryConfChange);
         let mut append = RaftMessage { to: 2, from: 1, term: 2, ..RaftMessage::default() };
-        (append.index, append.log_term, append.commit) = (1, 1, 4);
+        append.index = 1;
+        append.log_term = 1;
+        append.commit = 4;
         append.entries = vec![entry(2, "one"), add_learner, entry(4, "two")];
         append.set_msg_type(MessageType::MsgAppend);
         node.step(None, &append.encode_to_vec(), &mut |_| {}).expect("taken");
@@ -277,7 +282,9 @@ mod tests {
         let store = open(&dir);
         let mut batch = Batch::new();
         for (family, records) in FAMILIES.into_iter().zip([state, entries]) {
-            records.into_iter().for_each(|(key, value)| batch.add_put(family, key, value));
+            for (key, value) in records {
+                batch.add_put(family, key, value);
+            }
         }
         store.write(batch).expect("writes");
         let mut node = Node::open(store, &Config::new(2), applied).expect("starts");

@@ -317,9 +317,10 @@ mod tests {
         // The value is larger than the maximum message size, so it must be split across frames.
         let large: Vec<u8> = (0..65 << 20).map(|index: u32| (index % 251) as u8).collect();
         let records = [("a", vec![1; FRAME_BYTES]), ("b", large), ("c", Vec::new())];
-        let batch = records
-            .iter()
-            .fold(Batch::new(), |batch, (key, value)| batch.put(STATE, *key, value.as_slice()));
+        let mut batch = Batch::new();
+        for (key, value) in &records {
+            batch = batch.put(STATE, *key, value.as_slice());
+        }
         // Sync, so that the batch is readable on return: the store may delay an unsynced write
         // while the disk is busy.
         store.write_and_sync(batch).expect("writes");

@@ -389,7 +389,10 @@ impl LogStorage {
             assert_eq!(*first, self.first());
         }
         let runs = self.terms.iter().zip(self.terms.iter().skip(1));
-        runs.for_each(|(run, next)| assert!(run.0 < next.0 && run.1 < next.1, "{:?}", self.terms));
+        for (run, next) in runs {
+            assert!(run.0 < next.0 && run.1 < next.1, "{:?}", self.terms);
+        }
+
         let found: Vec<_> = records::entries(&self.store, 0, u64::MAX)
             .map(|item| item.expect("readable"))
             .collect();

@@ -90,7 +90,10 @@ mod tests {
     fn returns_only_cached_ranges() {
         let mut tail = Tail::default();
         assert_eq!(indexes(&tail, 3, 4, 100), None);
-        (3..8).for_each(|index| push(&mut tail, index, 10));
+
+        for index in 3..8 {
+            push(&mut tail, index, 10);
+        }
         assert_eq!(indexes(&tail, 2, 4, 100), None);
         assert_eq!(indexes(&tail, 3, 8, u64::MAX), Some(vec![3, 4, 5, 6, 7]));
         assert_eq!(indexes(&tail, 4, 8, 25), Some(vec![4, 5]));

@@ -145,7 +145,9 @@ fn queued_proposals_share_one_sync() {
 fn restart_replays_unapplied_entries_then_leads_in_new_term() {
     let dir = TempDir::new().expect("a directory");
     let mut machine = Machine::start(dir.path(), u64::MAX);
-    (0..4).for_each(|token| machine.propose(token));
+    for token in 0..4 {
+        machine.propose(token);
+    }
     machine.drive();
     let rewind_batch = Batch::new().put(MACHINE, "applied", 3_u64.to_be_bytes());
     machine.store.write(rewind_batch).expect("writes");
@@ -222,7 +224,9 @@ fn compaction_bounds_log_but_keeps_unapplied_entries() {
     assert!(status.first_index > 400 && status.last_index == 501, "{status:?}");
     // Entries that the application has not applied are kept.
     let applied = machine.applied;
-    (500..600).for_each(|token| machine.propose(token));
+    for token in 500..600 {
+        machine.propose(token);
+    }
     machine.drive();
     machine.node.applied(applied).expect("writes");
     assert_eq!(machine.node.status().first_index, applied + 1);
@@ -317,7 +321,9 @@ fn refuses_to_start_if_log_and_state_are_inconsistent() {
     let dir = TempDir::new().expect("a directory");
     assert!(start_error(dir.path(), 0).contains("number the masters from 1"));
     let mut machine = Machine::start(dir.path(), 10);
-    (0..5).for_each(|token| machine.propose(token));
+    for token in 0..5 {
+        machine.propose(token);
+    }
     machine.drive();
     machine.compact();
     let store = machine.store.clone();
@@ -355,7 +361,9 @@ fn refuses_to_start_if_log_and_state_are_inconsistent() {
 fn opens_log_from_before_multi_node_support() {
     let dir = TempDir::new().expect("a directory");
     let mut machine = Machine::start(dir.path(), u64::MAX);
-    (0..3).for_each(|token| machine.propose(token));
+    for token in 0..3 {
+        machine.propose(token);
+    }
     machine.drive();
     let batch = Batch::new().delete(FAMILIES[0], "node").delete(FAMILIES[0], "group");
     machine.store.write(batch).expect("writes");
@@ -435,15 +443,18 @@ fn rejects_messages_that_would_panic_raft() {
         (MessageType::MsgHeartbeat, &|message| message.commit = 7),
         (MessageType::MsgAppend, &|message| message.index = 9),
         (MessageType::MsgAppend, &|message| {
-            (message.index, message.log_term) = (1, 1);
+            message.index = 1;
+            message.log_term = 1;
             message.entries = vec![entry(2, 2), entry(4, 2)];
         }),
         (MessageType::MsgAppend, &|message| {
-            (message.index, message.log_term) = (1, 1);
+            message.index = 1;
+            message.log_term = 1;
             message.entries = vec![entry(2, 3)];
         }),
         (MessageType::MsgAppend, &|message| {
-            (message.index, message.log_term) = (u64::MAX, 1);
+            message.index = u64::MAX;
+            message.log_term = 1;
             message.entries = vec![entry(0, 2)];
         }),
         (MessageType::MsgAppendResponse, &|message| message.index = u64::MAX),
@@ -453,7 +464,8 @@ fn rejects_messages_that_would_panic_raft() {
         assert!(matches!(error, crate::MessageError::Invalid { from: 2, .. }), "{index}: {error}");
     }
     step(MessageType::MsgAppend, &|message| {
-        (message.index, message.log_term) = (1, 1);
+        message.index = 1;
+        message.log_term = 1;
         message.entries = vec![entry(2, 2), entry(3, 2)];
     })
     .expect("taken");
@@ -606,7 +618,8 @@ fn log_stops_when_last_handle_or_receiver_is_dropped() {
     // Dropping the event receiver also stops the log. The log's thread notices this only when a
     // proposal wakes it.
     let store = open(dir.path());
-    std::mem::forget(store.clone()); // A thread that closes RocksDB while the process exits would abort it.
+    // A thread that closes RocksDB while the process exits would abort it.
+    std::mem::forget(store.clone());
     let (log, events) = Log::start(store, &Config::new(1), 0).expect("starts");
     drop(events);
     let deadline = std::time::Instant::now() + std::time::Duration::from_secs(30);

@@ -572,7 +572,8 @@ impl GroupCommit {
             Ok(()) => {
                 let mut state = self.state.lock();
                 let since = state.full_since.take();
-                (state.out_of_space, state.space_since) = (None, None);
+                state.out_of_space = None;
+                state.space_since = None;
                 let held = state.held.len();
                 let waiting = state.waiters.len();
                 state.dirty_since.get_or_insert_with(Instant::now);
@@ -685,10 +686,10 @@ impl State {
     /// Returns the sync marker (the sequence number of the last durable write) to store with the
     /// next write, if that number has advanced since the last marker.
     fn take_mark(&mut self) -> Option<u64> {
-        let has_advanced = self.synced_sequence > self.marked_sequence;
-        has_advanced.then(|| {
-            self.marked_sequence = self.synced_sequence;
-            self.synced_sequence
-        })
+        if self.synced_sequence <= self.marked_sequence {
+            return None;
+        }
+        self.marked_sequence = self.synced_sequence;
+        Some(self.synced_sequence)
     }
 }

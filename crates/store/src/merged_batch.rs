@@ -85,8 +85,12 @@ mod tests {
         let mut records = BTreeMap::from_iter(keys.map(|key| (key, Vec::new())));
         for change in changes {
             match change {
-                BatchOp::Put { family, key, value } => drop(records.insert((family, key), value)),
-                BatchOp::Delete { family, key } => drop(records.remove(&(family, key))),
+                BatchOp::Put { family, key, value } => {
+                    records.insert((family, key), value);
+                }
+                BatchOp::Delete { family, key } => {
+                    records.remove(&(family, key));
+                }
                 BatchOp::DeleteRange { family, from, to } => {
                     records.retain(|(record_family, key), _| {
                         *record_family != family || !(&from..&to).contains(&key)

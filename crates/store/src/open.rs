@@ -49,8 +49,13 @@ pub fn erase(dir: &Path) -> std::io::Result<()> {
     if !dir.try_exists()? {
         return Ok(());
     }
-    let locked = dir.join("LOCK").exists().then(|| lock(dir)).transpose();
-    let _lock = locked.map_err(std::io::Error::other)?;
+
+    let _lock = if dir.join("LOCK").exists() {
+        Some(lock(dir).map_err(std::io::Error::other)?)
+    } else {
+        None
+    };
+
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         if !entry.file_type()?.is_dir() {
@@ -233,7 +238,10 @@ fn holder_of_inode(locks: &str, inode: u64) -> Option<u32> {
     locks.lines().find_map(|line| {
         let fields: Vec<&str> = line.split_whitespace().collect();
         let [_, "POSIX", _, "WRITE", pid, file, ..] = fields.as_slice() else { return None };
-        (file.rsplit(':').next() == Some(inode.as_str())).then(|| pid.parse().ok()).flatten()
+        if file.rsplit(':').next() != Some(inode.as_str()) {
+            return None;
+        }
+        pid.parse().ok()
     })
 }
 

@@ -67,7 +67,9 @@ impl Disk {
     /// are lost.
     pub fn lose_power(&self, kept: usize) {
         let State { visible, synced, unsynced, .. } = &mut *self.state.lock();
-        unsynced.drain(..).take(kept).for_each(|batch| synced.apply(batch));
+        for batch in unsynced.drain(..).take(kept) {
+            synced.apply(batch);
+        }
         *visible = Arc::new(synced.clone());
     }
 
@@ -91,7 +93,9 @@ impl Disk {
     /// Clears all injected faults.
     pub fn clear_faults(&self) {
         let mut state = self.state.lock();
-        (state.full, state.failing, state.steps_until_crash) = (false, false, None);
+        state.full = false;
+        state.failing = false;
+        state.steps_until_crash = None;
     }
 
     /// Simulates a crash by unwinding with [`SimulatedCrash`] after `steps` more steps. There is a
@@ -137,7 +141,9 @@ impl Disk {
         let mut state = self.state.lock();
         self.check(&state)?;
         let State { synced, unsynced, .. } = &mut *state;
-        unsynced.drain(..).for_each(|batch| synced.apply(batch));
+        for batch in unsynced.drain(..) {
+            synced.apply(batch);
+        }
         drop(state);
         self.step();
         Ok(())

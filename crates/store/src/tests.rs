@@ -344,7 +344,9 @@ fn damaged_store_error_suggests_repair() {
         let path = entry.expect("lists").path();
         if path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("MANIFEST-")) {
             let mut bytes = fs::read(&path).expect("reads");
-            bytes.iter_mut().for_each(|byte| *byte ^= 0x55);
+            for byte in &mut bytes {
+                *byte ^= 0x55;
+            }
             fs::write(&path, bytes).expect("writes");
         }
     }

@@ -152,7 +152,8 @@ pub(crate) fn check(dir: &Path) -> io::Result<Option<Damage>> {
             if damage.is_none()
                 || last_sequence.is_some_and(|last_sequence| header.sequence <= last_sequence + 1)
             {
-                (damage, is_gap) = (None, false);
+                damage = None;
+                is_gap = false;
                 last_sequence = last_sequence.max(Some(header.last_sequence()));
             } else if header.synced.is_some_and(|synced| {
                 last_sequence.is_none_or(|last_sequence| synced > last_sequence)
@@ -163,7 +164,8 @@ pub(crate) fn check(dir: &Path) -> io::Result<Option<Damage>> {
             }
         }
     }
-    Ok(damage.filter(|_| is_gap))
+
+    Ok(if is_gap { damage } else { None })
 }
 
 /// The header of a batch.

@@ -194,14 +194,23 @@ mod child {
         let store = store().expect("the store should open");
         let filler = store.dir().with_file_name("filler");
         fs::create_dir(&filler).expect("the directory should be created");
-        (0..).find(|number| fs::write(filler.join(number.to_string()), "").is_err());
+        for number in 0_u64.. {
+            if fs::write(filler.join(number.to_string()), "").is_err() {
+                break;
+            }
+        }
+
         let (sender, receiver) = std::sync::mpsc::channel();
-        (0_u64..).find(|number| {
+        for number in 0_u64.. {
             let batch = Batch::new().put(PLAIN, number.to_be_bytes(), vec![7; 1 << 14]);
             let sender = sender.clone();
             let callback = move |outcome| sender.send(outcome).expect("the test should listen");
-            store.write_or_hold(batch, callback).expect("the write should wait") == Progress::Held
-        });
+            if store.write_or_hold(batch, callback).expect("the write should wait")
+                == Progress::Held
+            {
+                break;
+            }
+        }
         report(store.check_disk_space().expect_err("the store should reject new work"));
         fs::remove_dir_all(&filler).expect("the files should be removed");
         receiver.recv().expect("the writer should be notified").expect_err("RocksDB cannot resume");

@@ -111,15 +111,18 @@ fn choose_filter(flag: Option<&str>, environment: Option<&str>) -> Result<EnvFil
     // Reject a single word that is not a level. `EnvFilter` would treat a misspelled level as a
     // crate name and silence everything else.
     let is_word = filter.bytes().all(|byte| byte.is_ascii_alphanumeric());
-    let parsed = match is_word.then(|| filter.parse::<LevelFilter>()) {
-        Some(Ok(level @ (LevelFilter::INFO | LevelFilter::WARN))) => {
-            EnvFilter::try_new(format!("{QUIET},{level}"))
+    let parsed = if is_word {
+        match filter.parse::<LevelFilter>() {
+            Ok(level @ (LevelFilter::INFO | LevelFilter::WARN)) => {
+                EnvFilter::try_new(format!("{QUIET},{level}"))
+            }
+            Ok(level) => Ok(EnvFilter::default().add_directive(level.into())),
+            Err(error) => Err(ParseError::from(Box::<dyn Error + Send + Sync>::from(error))),
         }
-        Some(Ok(level)) => Ok(EnvFilter::default().add_directive(level.into())),
-        Some(Err(error)) => Err(ParseError::from(Box::<dyn Error + Send + Sync>::from(error))),
+    } else {
         // Put the user's filter last, so that it overrides `QUIET`, the default filter for noisy
         // libraries.
-        None => EnvFilter::try_new(format!("{QUIET},{filter}")),
+        EnvFilter::try_new(format!("{QUIET},{filter}"))
     };
     parsed.map_err(|source| LogError::Filter { filter, origin, source })
 }

@@ -168,8 +168,12 @@ impl Metrics {
         }
         for (name, instrument) in self.instruments() {
             match instrument {
-                Instrument::Counter(counter) => drop(values.insert(name, counter.get() as f64)),
-                Instrument::Gauge(gauge) => drop(values.insert(name, gauge.get())),
+                Instrument::Counter(counter) => {
+                    values.insert(name, counter.get() as f64);
+                }
+                Instrument::Gauge(gauge) => {
+                    values.insert(name, gauge.get());
+                }
                 Instrument::Timer(timer) => values.extend(timer.statistics(&name)),
             }
         }

@@ -66,8 +66,8 @@ impl ServiceManager {
         // The watchdog may be meant for another process, such as a wrapper shell.
         let is_for_this_process =
             number("WATCHDOG_PID")?.is_none_or(|pid| pid == u64::from(own_pid));
-        let watchdog =
-            number("WATCHDOG_USEC")?.filter(|_| is_for_this_process).filter(|limit| *limit > 0);
+        let watchdog = number("WATCHDOG_USEC")?.filter(|limit| is_for_this_process && *limit > 0);
+
         Ok(Self { peer: Some(Arc::new(peer)), watchdog: watchdog.map(Duration::from_micros) })
     }
 

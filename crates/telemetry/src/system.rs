@@ -33,11 +33,14 @@ pub(crate) fn read(proc: &Path, sys: &Path, readings: &mut Readings) {
 
 /// Counts the CPUs in a list such as `0-3,8`.
 fn count_cpus(online: &str) -> Option<u64> {
-    online.trim().split(',').try_fold(0, |count, part| {
+    let mut count = 0;
+    for part in online.trim().split(',') {
         let (first, last) = part.split_once('-').unwrap_or((part, part));
-        let (first, last): (u64, u64) = (first.parse().ok()?, last.parse().ok()?);
-        Some(count + last.checked_sub(first)? + 1)
-    })
+        let first: u64 = first.parse().ok()?;
+        let last: u64 = last.parse().ok()?;
+        count += last.checked_sub(first)? + 1;
+    }
+    Some(count)
 }
 
 fn loads(loadavg: &str) -> Option<[f64; 3]> {

@@ -94,7 +94,9 @@ impl AgentProblems {
 
     /// Gives all problems the same message.
     pub fn replace_messages(&mut self, message: &str) {
-        self.0.values_mut().for_each(|former| *former = message.into());
+        for former in self.0.values_mut() {
+            *former = message.into();
+        }
     }
 
     /// Returns the problems with their messages.

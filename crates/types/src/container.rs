@@ -272,12 +272,16 @@ const IMAGE_NAME_BYTES_MAX: usize = 4096;
 impl ImageRequest {
     fn parse(image: &v1::Image) -> Result<Self, ContainerError> {
         let is_docker = image.r#type == v1::image::Type::Docker as i32;
-        if let Some(appc) = image.appc.as_ref().filter(|_| !is_docker) {
+        if !is_docker && let Some(appc) = &image.appc {
             return ImageRequest::new(&ImageRequest::appc_name(appc)?, !image.cached(), None);
         }
-        let Some(docker) = image.docker.as_ref().filter(|_| is_docker) else {
-            let rule = "set type DOCKER and docker.name, or type APPC and appc.name";
-            return Err(ContainerError::new("the type of an image", rule));
+
+        let docker = match &image.docker {
+            Some(docker) if is_docker => docker,
+            _ => {
+                let rule = "set type DOCKER and docker.name, or type APPC and appc.name";
+                return Err(ContainerError::new("the type of an image", rule));
+            }
         };
         #[expect(deprecated, reason = "the deprecated field must be refused, not silently ignored")]
         if docker.credential.is_some() {

@@ -145,10 +145,11 @@ impl ContainerId {
     pub fn to_proto(&self) -> v1::ContainerId {
         let mut parts = self.0.split('.');
         let first = parts.next().unwrap_or_default().to_owned();
-        parts.fold(v1::ContainerId { value: first, parent: None }, |parent, part| v1::ContainerId {
-            value: part.to_owned(),
-            parent: Some(Box::new(parent)),
-        })
+        let mut id = v1::ContainerId { value: first, parent: None };
+        for part in parts {
+            id = v1::ContainerId { value: part.to_owned(), parent: Some(Box::new(id)) };
+        }
+        id
     }
 
     /// Returns the id of the container that this container is nested in, if any.

@@ -76,10 +76,10 @@ impl Ranges {
                 return true;
             }
             if b < c {
-                left.next()
+                left.next();
             } else {
-                right.next()
-            };
+                right.next();
+            }
         }
         false
     }
@@ -204,7 +204,9 @@ mod tests {
     proptest! {
         #[test]
         fn behaves_as_a_set_of_numbers(a in some_ranges(), b in some_ranges(), probe in 0u64..70) {
-            let (set_a, set_b) = (model(&a), model(&b));
+            let set_a = model(&a);
+            let set_b = model(&b);
+
             let mut sum = a.clone();
             sum.add(&b);
             check_canonical(&sum);

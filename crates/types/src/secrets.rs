@@ -25,11 +25,13 @@ pub trait HasSecrets: Clone {
     fn without_secrets(&mut self) -> Option<Self> {
         let mut found = false;
         self.each_secret(&mut |secret| found |= secret.value.is_some());
-        found.then(|| {
-            let mut copy = self.clone();
-            copy.withhold_secrets();
-            copy
-        })
+        if !found {
+            return None;
+        }
+
+        let mut copy = self.clone();
+        copy.withhold_secrets();
+        Some(copy)
     }
 
     /// Returns whether the value of any secret was withheld.
@@ -77,7 +79,9 @@ impl HasSecrets for v1::CommandInfo {
     fn each_secret(&mut self, visit: &mut dyn FnMut(&mut v1::Secret)) {
         let variables =
             self.environment.iter_mut().flat_map(|environment| &mut environment.variables);
-        variables.filter_map(|variable| variable.secret.as_mut()).for_each(visit);
+        for secret in variables.filter_map(|variable| variable.secret.as_mut()) {
+            visit(secret);
+        }
     }
 }
 
@@ -87,11 +91,17 @@ impl HasSecrets for v1::ContainerInfo {
             visit(secret);
         }
         for source in self.volumes.iter_mut().filter_map(|volume| volume.source.as_mut()) {
-            source.secret.iter_mut().for_each(&mut *visit);
+            if let Some(secret) = &mut source.secret {
+                visit(secret);
+            }
             let csi = source.csi_volume.as_mut().and_then(|csi| csi.static_provisioning.as_mut());
             if let Some(csi) = csi {
-                csi.node_stage_secrets.values_mut().for_each(&mut *visit);
-                csi.node_publish_secrets.values_mut().for_each(&mut *visit);
+                for secret in csi.node_stage_secrets.values_mut() {
+                    visit(secret);
+                }
+                for secret in csi.node_publish_secrets.values_mut() {
+                    visit(secret);
+                }
             }
         }
     }
@@ -99,29 +109,49 @@ impl HasSecrets for v1::ContainerInfo {
 
 impl HasSecrets for v1::HealthCheck {
     fn each_secret(&mut self, visit: &mut dyn FnMut(&mut v1::Secret)) {
-        self.command.iter_mut().for_each(|command| command.each_secret(visit));
+        if let Some(command) = &mut self.command {
+            command.each_secret(visit);
+        }
     }
 }
 
 impl HasSecrets for v1::ExecutorInfo {
     fn each_secret(&mut self, visit: &mut dyn FnMut(&mut v1::Secret)) {
-        self.command.iter_mut().for_each(|command| command.each_secret(visit));
-        self.container.iter_mut().for_each(|container| container.each_secret(visit));
+        if let Some(command) = &mut self.command {
+            command.each_secret(visit);
+        }
+        if let Some(container) = &mut self.container {
+            container.each_secret(visit);
+        }
     }
 }
 
 impl HasSecrets for v1::TaskInfo {
     fn each_secret(&mut self, visit: &mut dyn FnMut(&mut v1::Secret)) {
-        self.command.iter_mut().for_each(|command| command.each_secret(visit));
-        self.container.iter_mut().for_each(|container| container.each_secret(visit));
-        self.executor.iter_mut().for_each(|executor| executor.each_secret(visit));
-        self.health_check.iter_mut().for_each(|check| check.each_secret(visit));
-        let check = self.check.as_mut().and_then(|check| check.command.as_mut());
-        check.into_iter().for_each(|check| check.command.each_secret(visit));
+        if let Some(command) = &mut self.command {
+            command.each_secret(visit);
+        }
+        if let Some(container) = &mut self.container {
+            container.each_secret(visit);
+        }
+        if let Some(executor) = &mut self.executor {
+            executor.each_secret(visit);
+        }
+
+        if let Some(check) = &mut self.health_check {
+            check.each_secret(visit);
+        }
+        if let Some(check) = self.check.as_mut().and_then(|check| check.command.as_mut()) {
+            check.command.each_secret(visit);
+        }
+
         if let Some(lifecycle) = self.lifecycle.as_deref_mut() {
-            let checks = lifecycle.health_checks.iter_mut().chain(&mut lifecycle.readiness_check);
-            checks.for_each(|check| check.each_secret(visit));
-            lifecycle.pre_stop.iter_mut().for_each(|command| command.each_secret(visit));
+            for check in lifecycle.health_checks.iter_mut().chain(&mut lifecycle.readiness_check) {
+                check.each_secret(visit);
+            }
+            if let Some(command) = &mut lifecycle.pre_stop {
+                command.each_secret(visit);
+            }
         }
     }
 }

@@ -38,9 +38,11 @@ pub(crate) struct Envelope {
 
 impl Envelope {
     pub(crate) fn parse(head: &Parts) -> Result<Self, Error> {
-        let addresses = head.extensions.get::<SocketAddresses>();
-        let addresses =
-            addresses.filter(|_| head.version <= Version::HTTP_11).ok_or(Error::Transport)?;
+        if head.version > Version::HTTP_11 {
+            return Err(Error::Transport);
+        }
+        let addresses = head.extensions.get::<SocketAddresses>().ok_or(Error::Transport)?;
+
         let from = String::from_utf8_lossy(sender(&head.headers).unwrap_or_default()).parse()?;
         let path = percent_decoded(head.uri.path().trim_start_matches('/'));
         let (id, name) = path.split_once('/').unwrap_or((&path, ""));

@@ -121,7 +121,10 @@ impl<K: Ord + Clone> LinkBudget<K> {
 
     pub(crate) fn take(&self, holder: K) -> Result<LinkPermit<K>, Error> {
         let is_taken = self.0.lock().try_take(&holder, 1);
-        is_taken.then(|| LinkPermit(Arc::clone(&self.0), holder)).ok_or(Error::TooManyLinks)
+        if !is_taken {
+            return Err(Error::TooManyLinks);
+        }
+        Ok(LinkPermit(Arc::clone(&self.0), holder))
     }
 
     pub(crate) fn usage(&self, holder: &K) -> usize {

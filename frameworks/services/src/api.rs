@@ -74,8 +74,8 @@ fn segments(uri: &Uri) -> Vec<&str> {
 
 /// Refuses unclear values, because a mistyped `dry_run` must not change anything.
 fn flag(uri: &Uri, name: &'static str) -> Result<bool, ApiError> {
-    query_value(uri.query(), name)
-        .map_or(Ok(false), |value| value.parse().map_err(|_| ApiError::Flag(name)))
+    let Some(value) = query_value(uri.query(), name) else { return Ok(false) };
+    value.parse().map_err(|_| ApiError::Flag(name))
 }
 
 fn json(value: &impl Serialize) -> Reply {

@@ -74,13 +74,13 @@ impl Framework for Services {
             roles: Vec::new(),
             ..framework.into()
         };
-        let encryption = Encryption::default();
+
         Ok((
             State {
                 daemon,
                 core,
                 clock,
-                encryption,
+                encryption: Encryption::default(),
                 references: References::default(),
                 rounds: watch::Sender::new(()),
             },

@@ -51,10 +51,13 @@ impl Term {
         &mut self,
         changes: Vec<(String, Option<Vec<u8>>)>,
     ) -> Result<(), StateError> {
-        let batch = changes.into_iter().fold(Batch::new(), |batch, (key, value)| match value {
-            Some(value) => batch.put(key, value),
-            None => batch.delete(key),
-        });
+        let mut batch = Batch::new();
+        for (key, value) in changes {
+            batch = match value {
+                Some(value) => batch.put(key, value),
+                None => batch.delete(key),
+            };
+        }
         self.write(batch).await
     }
 

@@ -245,7 +245,8 @@ mod tests {
     }
 
     fn all_predicates(value: &str) -> [Wire; 6] {
-        let (value, regex) = (value.to_owned(), format!("{value}|other"));
+        let regex = format!("{value}|other");
+        let value = value.to_owned();
         [
             Wire::Exists(predicate::Exists {}),
             Wire::NotExists(predicate::NotExists {}),

@@ -182,7 +182,8 @@ impl Authority {
             response.user = Some(records.user(&subject.name)?.clone());
         } else {
             response.member = Some(records.machine(&subject.name)?.clone());
-            (response.roster, response.acls) = (records.roster().clone(), self.leader.acls());
+            response.roster = records.roster().clone();
+            response.acls = self.leader.acls();
         }
         Ok(response)
     }

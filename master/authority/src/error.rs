@@ -121,5 +121,8 @@ pub(crate) type Result<T> = std::result::Result<T, AuthorityError>;
 
 /// Checks that there is room for one more item.
 pub(crate) fn below(max: usize, items: &'static str, count: usize) -> Result<()> {
-    (count < max).then_some(()).ok_or(AuthorityError::Limit { items, max })
+    if count >= max {
+        return Err(AuthorityError::Limit { items, max });
+    }
+    Ok(())
 }

@@ -140,8 +140,12 @@ impl Records {
 
     fn set_machine(&mut self, name: String, member: Option<Member>) {
         if let Some(Member { machine, keys, .. }) = self.machines.get(&name) {
-            keys.values().for_each(|key| drop(self.subjects.remove(key)));
-            machine.all_names().for_each(|name| drop(self.name_owners.remove(name)));
+            for key in keys.values() {
+                self.subjects.remove(key);
+            }
+            for name in machine.all_names() {
+                self.name_owners.remove(name);
+            }
         }
         if let Some(Member { machine, keys, .. }) = &member {
             self.subjects.extend(keys.iter().map(|(holder, key)| (*key, machine.subject(*holder))));
@@ -152,7 +156,9 @@ impl Records {
 
     fn set_user(&mut self, name: String, user: Option<User>) {
         if let Some(old) = self.users.get(&name) {
-            old.keys.iter().for_each(|key| drop(self.subjects.remove(key)));
+            for key in &old.keys {
+                self.subjects.remove(key);
+            }
         }
         if let Some(user) = &user {
             let subject = Subject { holder: Holder::User, name: name.clone(), hosts: Vec::new() };
@@ -163,10 +169,10 @@ impl Records {
     }
 
     fn check_not_revoked(&self, key: Fingerprint) -> Result<()> {
-        match self.roster.revoked_keys.contains_key(&key) {
-            true => Err(AuthorityError::KeyRevoked),
-            false => Ok(()),
+        if self.roster.revoked_keys.contains_key(&key) {
+            return Err(AuthorityError::KeyRevoked);
         }
+        Ok(())
     }
 }
 

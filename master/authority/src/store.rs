@@ -110,7 +110,7 @@ impl Store {
         let mut by_key = BTreeMap::new();
         for change in &changes {
             let (key, exists) = change.target();
-            let value = exists.then(|| serde_json::to_vec(change)).transpose()?.map(Into::into);
+            let value = if exists { Some(serde_json::to_vec(change)?.into()) } else { None };
             by_key.insert(
                 key.clone(),
                 state::Change { key, value, expected_version: None, encrypt: false },
@@ -121,7 +121,10 @@ impl Store {
             self.call(call::Call::Write(write)).await?;
         }
         self.leader.confirm().await?;
-        changes.into_iter().for_each(|change| records.apply(change));
+
+        for change in changes {
+            records.apply(change);
+        }
         Ok(())
     }
 

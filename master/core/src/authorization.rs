@@ -206,34 +206,44 @@ pub(crate) fn may_apply_operation(
         ResourceOperation::Reserve { source, resources } => {
             // Replacing a reservation requires permission to unreserve the old reservation.
             let removed = reservations_not_in(source, resources);
-            removed
-                .iter()
-                .try_for_each(|(_, reserver)| check(Action::UnreserveResources, reserver))?;
+            for (_, reserver) in &removed {
+                check(Action::UnreserveResources, reserver)?;
+            }
+
             // If no reservation is removed, check every resource. `added` omits a reservation that
             // is also in `source`, and is empty if `source` equals `resources`.
             if removed.is_empty() {
-                resources
-                    .iter()
-                    .try_for_each(|resource| check(Action::ReserveResources, &role(resource)))?;
+                for resource in resources.iter() {
+                    check(Action::ReserveResources, &role(resource))?;
+                }
             }
             let added = reservations_not_in(resources, source);
-            added.iter().try_for_each(|(role, _)| check(Action::ReserveResources, role))
+            for (role, _) in &added {
+                check(Action::ReserveResources, role)?;
+            }
         }
-        ResourceOperation::Unreserve { resources } => resources.iter().try_for_each(|resource| {
-            let reserver = resource.reservations.last().and_then(|top| top.principal.as_deref());
-            check(Action::UnreserveResources, reserver.unwrap_or_default())
-        }),
+        ResourceOperation::Unreserve { resources } => {
+            for resource in resources.iter() {
+                let reserver =
+                    resource.reservations.last().and_then(|top| top.principal.as_deref());
+                check(Action::UnreserveResources, reserver.unwrap_or_default())?;
+            }
+        }
         ResourceOperation::Create { volumes } => {
-            volumes.iter().try_for_each(|volume| check(Action::CreateVolumes, &role(volume)))
+            for volume in volumes.iter() {
+                check(Action::CreateVolumes, &role(volume))?;
+            }
         }
-        ResourceOperation::Destroy { volumes } => volumes
-            .unallocated()
-            .iter()
-            .try_for_each(|volume| may_destroy(acls, principal, volume, total)),
+        ResourceOperation::Destroy { volumes } => {
+            for volume in volumes.unallocated().iter() {
+                may_destroy(acls, principal, volume, total)?;
+            }
+        }
         ResourceOperation::Grow { volume, .. } | ResourceOperation::Shrink { volume, .. } => {
-            check(Action::ResizeVolumes, &role(volume))
+            check(Action::ResizeVolumes, &role(volume))?;
         }
     }
+    Ok(())
 }
 
 /// Checks whether `principal` may destroy `volume` on an agent with the resources `total`. The

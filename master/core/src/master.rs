@@ -243,7 +243,10 @@ impl Master {
 
     /// Refuses a call that adds state while the master's disk is full.
     pub(crate) fn check_disk_space(&self) -> Result<(), Refusal> {
-        self.shortage.clone().map_or(Ok(()), Err)
+        match &self.shortage {
+            Some(refusal) => Err(refusal.clone()),
+            None => Ok(()),
+        }
     }
 
     fn allocate_if_due(&mut self, now: Now) {

@@ -169,12 +169,14 @@ impl Master {
         let Some(entry) = self.frameworks.get(framework) else {
             let refusal =
                 invalid!("No framework found with ID '{framework}': `mezzo frameworks` lists them");
-            return self.output.reply(request, Err(refusal));
+            self.output.reply(request, Err(refusal));
+            return;
         };
         if let Err(denied) =
             may_manage(&self.acls, Action::TeardownFrameworks, principal, Some(entry), None)
         {
-            return self.output.reply(request, Err(denied.into()));
+            self.output.reply(request, Err(denied.into()));
+            return;
         }
         if let Some(stream) = entry.stream() {
             self.send_error(stream, "Framework was torn down by an operator".to_owned());

@@ -43,7 +43,8 @@ impl Preemptions {
     pub(crate) fn poll_timeout(&self, allocator: &dyn Allocator, agents: &Agents) -> Option<u64> {
         match &self.eviction {
             Some(eviction) => Some(eviction.deadline_ns),
-            None => allocator.poll_preemption().filter(|_| agents.recovered().is_empty()),
+            None if agents.recovered().is_empty() => allocator.poll_preemption(),
+            None => None,
         }
     }
 
@@ -97,11 +98,11 @@ impl Preemptions {
             victims.push(victim);
         }
         self.victim_count += victims.len() as u64;
-        self.eviction = (!victims.is_empty()).then(|| Eviction {
-            link,
-            victims,
-            deadline_ns: now.plus(EVICTION_TIMEOUT),
-        });
+        self.eviction = if victims.is_empty() {
+            None
+        } else {
+            Some(Eviction { link, victims, deadline_ns: now.plus(EVICTION_TIMEOUT) })
+        };
         offers
     }
 }
@@ -109,7 +110,11 @@ impl Preemptions {
 /// Adds to an explanation that preemption pauses while a new leader awaits agents.
 pub(crate) fn explain_pause(explanation: &mut Explanation, agents: &Agents) {
     let awaited = agents.recovered().len();
-    for claim in explanation.claims.iter_mut().filter(|_| awaited > 0) {
+    if awaited == 0 {
+        return;
+    }
+
+    for claim in &mut explanation.claims {
         if let Some(state @ PreemptionState::Waiting(_)) = &mut claim.preemption {
             *state = PreemptionState::AwaitsAgents(awaited);
         }

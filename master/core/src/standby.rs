@@ -97,10 +97,14 @@ impl Standby {
                 self.master.frameworks.unban(&id);
             }
             Some(Kind::PlaceTasks(place)) => {
-                place.placements.iter().for_each(|placement| self.place(placement));
+                for placement in &place.placements {
+                    self.place(placement);
+                }
             }
             Some(Kind::ForgetTasks(forget)) => {
-                forget.tasks.iter().for_each(|task| self.forget_placement(task));
+                for task in &forget.tasks {
+                    self.forget_placement(task);
+                }
             }
             Some(Kind::EndResize(end)) => {
                 if let Some(placement @ Placement { framework_id, task_id, .. }) = &end.placement {
@@ -110,9 +114,9 @@ impl Standby {
                     });
                     self.place(placement);
                 }
-                end.operation
-                    .iter()
-                    .for_each(|operation| self.cluster_state.put_operation(operation));
+                if let Some(operation) = &end.operation {
+                    self.cluster_state.put_operation(operation);
+                }
             }
             Some(Kind::PutWeights(_)) => {
                 self.cluster_state.apply(command);

@@ -220,7 +220,11 @@ impl Statistics {
             let launch = OperationType::Launch as i32;
             for operation in operations.filter(|operation| operation.r#type == Some(launch)) {
                 let empty = operation.launch.as_ref().is_none_or(|l| l.task_infos.is_empty());
-                *(if empty { &mut self.launches_empty } else { &mut self.launches }) += 1;
+                if empty {
+                    self.launches_empty += 1;
+                } else {
+                    self.launches += 1;
+                }
             }
         }
         if let Some(framework) = self.frameworks.get(id) {
@@ -283,7 +287,8 @@ impl Statistics {
         let Some(reason) = status.reason else { return };
         let ending = (status.state, status.source.unwrap_or_default(), reason);
         if let Some(count) = self.endings.get(&ending) {
-            return count.add(1);
+            count.add(1);
+            return;
         }
         let count = Arc::new(Count::default());
         count.add(1);

@@ -84,7 +84,8 @@ impl Detector {
             self.probes.cancel(id);
             self.leaving.remove(id);
             self.agents.swap_remove(id);
-            return self.advance(now);
+            self.advance(now);
+            return;
         };
         let agent = self.agents.entry(id.clone()).or_default();
         if agent.contact.link == contact.link {
@@ -246,7 +247,10 @@ impl Detector {
     fn judge_port(&mut self, now: Now, id: AgentId, verdict: Verdict) {
         let Some(agent) = self.agents.get_mut(&id) else { return };
         match verdict {
-            Verdict::Unknown => return self.probes.port_checks.set(&id, now.plus(PROBE_INTERVAL)),
+            Verdict::Unknown => {
+                self.probes.port_checks.set(&id, now.plus(PROBE_INTERVAL));
+                return;
+            }
             Verdict::Dead => self.probes.port_checks.set(&id, now.plus(PORT_CHECK_INTERVAL)),
             Verdict::Alive => agent.answers_probes = true,
         }

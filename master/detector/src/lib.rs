@@ -1,9 +1,9 @@
 //! The failure detector: decides which agents the leading master suspects, without I/O.
 //!
 //! ```text
-//!            late heartbeat,                failed probe,
-//!            closed link, election          15 s of silence             brake, rate
-//! answering ──────────────────────▶ overdue ───────────────▶ suspect ──────────────▶ spares allowed
+//!           late heartbeat,                 failed probe,
+//!           closed link, election           15 s of silence          brake, rate
+//! answering ──────────────────────▶ overdue ───────────────▶ suspect ───────────▶ spares allowed
 //! ```
 //!
 //! Only a message from the agent leads back. The shell exchanges the heartbeats, runs the probes,

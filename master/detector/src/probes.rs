@@ -52,8 +52,10 @@ impl Probes {
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<u64> {
-        let times = self.of_silent.earliest_ns().into_iter().chain(self.port_checks.earliest_ns());
-        times.min().filter(|_| self.running_count < PROBES_MAX)
+        if self.running_count >= PROBES_MAX {
+            return None;
+        }
+        self.of_silent.earliest_ns().into_iter().chain(self.port_checks.earliest_ns()).min()
     }
 
     /// Takes the next agent whose probe may start now.

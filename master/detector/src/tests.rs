@@ -109,7 +109,9 @@ impl World {
                 }
                 Effect::Suspicion { agent, suspicion } => {
                     self.suspects.remove(&agent);
-                    self.suspects.extend(suspicion.map(|suspicion| (agent, suspicion)));
+                    if let Some(suspicion) = suspicion {
+                        self.suspects.insert(agent, suspicion);
+                    }
                 }
                 Effect::PortChanged { agent, blocked: true } => assert!(self.blocked.insert(agent)),
                 Effect::PortChanged { agent, blocked: false } => {

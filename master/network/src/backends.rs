@@ -65,7 +65,10 @@ pub(crate) fn stable_address(
         PortBackends { port, backends: backends.collect() }
     });
     let aliases = BTreeSet::from_iter(claims.iter().flat_map(|claim| &claim.published.aliases));
-    let mut names = Vec::from_iter(literal_address(name).is_none().then(|| name.to_owned()));
+    let mut names = Vec::new();
+    if literal_address(name).is_none() {
+        names.push(name.to_owned());
+    }
     names.extend(aliases.into_iter().take(ALIASES_MAX).cloned());
     StableAddress { address, names, ports: ports.collect() }
 }

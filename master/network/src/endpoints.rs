@@ -87,13 +87,14 @@ impl Endpoints {
 
     pub(crate) fn mark_agent(&mut self, agent: &AgentId) {
         let tasks = self.by_agent.range((agent.clone(), ("".into(), "".into()))..);
-        self.stale.extend(tasks.map_while(|(found, task)| (found == agent).then(|| task.clone())));
+        let tasks = tasks.take_while(|(found, _)| found == agent);
+        self.stale.extend(tasks.map(|(_, task)| task.clone()));
     }
 
     pub(crate) fn mark_framework(&mut self, framework: &FrameworkId) {
         let tasks = self.followed.range((framework.clone(), TaskId::from(""))..);
-        self.stale
-            .extend(tasks.map_while(|(task, _)| (task.0 == *framework).then(|| task.clone())));
+        let tasks = tasks.take_while(|(task, _)| task.0 == *framework);
+        self.stale.extend(tasks.map(|(task, _)| task.clone()));
     }
 
     /// Updates the stale tasks. Returns those whose endpoints have changed.
@@ -156,7 +157,11 @@ impl Endpoints {
         self.index(task, new.clone(), changes);
         let (framework, id) = task;
         let key = keys::task_address(framework, id);
-        let Some((role, address)) = new else { return records.maintain(delete(key)) };
+        let Some((role, address)) = new else {
+            records.maintain(delete(key));
+            return;
+        };
+
         let record = TaskAddressRecord {
             framework_id: framework.to_string(),
             task_id: id.to_string(),

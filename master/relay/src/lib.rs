@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! browser ──▶ follower ──▶ leader ──▶ agent           with a token for this agent and this caller
-//! mezzo ─────────────────▶        ──▶ app scheduler   with the scheduler's own token and the caller's name
+//! mezzo ─────────────────▶        ──▶ app scheduler   with the scheduler's own token
+//!                                                     and the caller's name
 //! ```
 //!
 //! The leader authenticates the caller, and the destination authorizes the request. The destination

@@ -158,9 +158,10 @@ pub(crate) async fn log_out(relay: &Relay, head: &Parts) -> Result<Response, Rel
 async fn start(relay: &Relay, head: &Parts, login: Login) -> Result<Response, RelayError> {
     let secret = Secret { key: Uuid::new_v4(), cookie: Uuid::new_v4().to_string() };
     let audit = AuditGuard::for_principal(Some(&login.principal), "LOGIN".to_owned());
-    let stored = match login.expires > now() {
-        true => relay.sessions.insert(&secret.joined(), login.clone(), login.expires).await,
-        false => Err(RelayError::SessionEnded),
+    let stored = if login.expires > now() {
+        relay.sessions.insert(&secret.joined(), login.clone(), login.expires).await
+    } else {
+        Err(RelayError::SessionEnded)
     };
     audit.log_outcome(&stored);
     stored?;

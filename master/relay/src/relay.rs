@@ -113,7 +113,7 @@ impl Relay {
     /// agent. Passes all other requests to `next`.
     pub async fn divert(self, request: Request, next: Next) -> Response {
         let is_common = request.uri().path().starts_with(COMMON_SERVICE);
-        let agent = request.headers().get(AGENT_HEADER).filter(|_| is_common).cloned();
+        let agent = if is_common { request.headers().get(AGENT_HEADER).cloned() } else { None };
         match agent {
             Some(id) => {
                 let caller = Caller::of(request.extensions());

@@ -37,10 +37,10 @@ impl Slots {
     /// The caller has too many open requests.
     pub fn take(&self, caller: Option<String>) -> Result<Slot, RelayError> {
         let caller = caller.unwrap_or_default();
-        match self.0.lock().try_take(&caller, 1) {
-            true => Ok(Slot { slots: self.clone(), caller }),
-            false => Err(RelayError::TooManyRequests),
+        if !self.0.lock().try_take(&caller, 1) {
+            return Err(RelayError::TooManyRequests);
         }
+        Ok(Slot { slots: self.clone(), caller })
     }
 }
 

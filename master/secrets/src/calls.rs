@@ -40,7 +40,8 @@ impl Secrets {
         self.leader.confirm().await?;
         let description = describe(&kind);
         let is_audited = !matches!(kind, Kind::List(_) | Kind::Find(_) | Kind::GetStatus(_));
-        let audit = is_audited.then(|| AuditGuard::new(caller, description.clone()));
+        let audit =
+            if is_audited { Some(AuditGuard::new(caller, description.clone())) } else { None };
         let result = self.execute(caller, is_confidential, kind).await;
         match audit {
             Some(audit) => audit.log_outcome(&result),

@@ -75,9 +75,9 @@ pub(crate) fn guard(router: Router) -> Router {
 
 async fn check_request(trusted: TrustedUsers, request: Request, next: Next) -> Response {
     let is_authenticated = request.extensions().get::<Principal>().is_some();
-    let Some(kind) = RequestKind::from_path(request.uri().path()).filter(|_| !is_authenticated)
-    else {
-        return next.run(request).await;
+    let kind = match RequestKind::from_path(request.uri().path()) {
+        Some(kind) if !is_authenticated => kind,
+        _ => return next.run(request).await,
     };
     let peer = request.extensions().get::<SocketAddresses>().copied();
     let path = request.uri().path().to_owned();
@@ -117,11 +117,13 @@ async fn check_peer(
         Ok(caller) => kind.check(caller, trusted),
         Err(error) => Err(Refusal::denied(format!("could not identify the calling user: {error}"))),
     };
-    result.inspect_err(|Refusal { message: reason, .. }| {
-        if mezzo_access::may_log_refusal(None, path.len() + reason.len()) {
-            tracing::warn!(target: "mezzo::audit", path, reason, "request refused");
-        }
-    })
+
+    if let Err(Refusal { message: reason, .. }) = &result
+        && mezzo_access::may_log_refusal(None, path.len() + reason.len())
+    {
+        tracing::warn!(target: "mezzo::audit", path, reason, "request refused");
+    }
+    result
 }
 
 #[cfg(test)]

@@ -59,11 +59,12 @@ impl AgentLink for Api {
         request: Request<Streaming<AgentToMaster>>,
     ) -> Result<Response<Responses>, Status> {
         let caller = Caller::of(request.extensions());
-        caller.check(Action::RegisterAgents, None).map_err(|denied| {
+        if let Err(denied) = caller.check(Action::RegisterAgents, None) {
             AuditGuard::new(&caller, "REGISTER agent".to_owned())
                 .log_outcome(&Err::<(), _>(&denied));
-            Status::permission_denied(denied.to_string())
-        })?;
+            return Err(Status::permission_denied(denied.to_string()));
+        }
+
         let incoming = Messages::from_extensions(request.extensions(), MAX_MESSAGE_BYTES)?;
         let peer =
             request.extensions().get::<SocketAddresses>().map(|addresses| addresses.peer.ip());

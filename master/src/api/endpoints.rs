@@ -75,7 +75,8 @@ async fn respond(
     let mut facts = Arc::clone(&context.master_facts);
     if !caller.may(Action::ViewFlags, None) {
         let facts = Arc::make_mut(&mut facts);
-        (facts.cluster, facts.flags) = (None, Arc::default());
+        facts.cluster = None;
+        facts.flags = Arc::default();
     }
     let drivers = Arc::clone(&context.drivers);
     let build = move |view: &View| {

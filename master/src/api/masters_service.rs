@@ -56,7 +56,8 @@ pub(super) fn statuses(known: &Masters, membership: &MembershipRequests) -> Vec<
     let mut masters = known.all();
     for announced in known.announced_records() {
         if let Some(master) = masters.get_mut(&announced.node_id) {
-            (master.release, master.format) = (announced.release, announced.format);
+            master.release = announced.release;
+            master.format = announced.format;
         }
     }
     let describe = |master: MasterRecord| {

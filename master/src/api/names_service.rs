@@ -43,7 +43,7 @@ impl Api {
         let address = self.context.master_info.address.as_ref()?;
         let advertised = SocketAddr::new(address.ip().parse().ok()?, address.port.try_into().ok()?);
         let is_routable = !advertised.ip().is_loopback() && !advertised.ip().is_unspecified();
-        local.filter(|_| !is_routable).or(Some(advertised))
+        if is_routable { Some(advertised) } else { local.or(Some(advertised)) }
     }
 
     async fn masters(&self) -> Vec<SocketAddr> {

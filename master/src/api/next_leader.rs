@@ -82,7 +82,9 @@ impl NextLeader {
         let mut leadership = self.membership.leadership();
         loop {
             let status = self.membership.status();
-            if let Some(leader) = status.leader.filter(|_| status.term > term) {
+            if status.term > term
+                && let Some(leader) = status.leader
+            {
                 return self.masters.address(leader);
             }
             leadership.changed().await.ok()?;

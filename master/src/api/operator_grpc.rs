@@ -122,7 +122,10 @@ impl Operator for Api {
         let audited = async move {
             let result =
                 handle.resize_task(caller.principal(), framework, (&task).into(), size).await;
-            result.inspect(|outcome| audit.log_outcome(outcome))
+            if let Ok(outcome) = &result {
+                audit.log_outcome(outcome);
+            }
+            result
         };
         match uninterrupted(audited).await.map_err(unavailable)? {
             Ok(Answer::Resized(size)) => Ok(Response::new(ResizeTaskResponse { size: Some(size) })),

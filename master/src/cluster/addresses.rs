@@ -59,11 +59,14 @@ impl Masters {
         node: &NodeIdentity,
         announcements: watch::Receiver<BTreeMap<u64, Bytes>>,
     ) -> Self {
-        let committed = Mutex::default();
-        let dialled = Mutex::default();
-        let own_record = node.record();
-        let addresses = watch::Sender::default();
-        let shared = Shared { own_record, peers, identity, committed, dialled, addresses };
+        let shared = Shared {
+            own_record: node.record(),
+            peers,
+            identity,
+            committed: Mutex::default(),
+            dialled: Mutex::default(),
+            addresses: watch::Sender::default(),
+        };
         let masters = Self { shared: Arc::new(shared), announcements };
         for (node_id, address) in &node.initial_masters {
             let node_id = *node_id;
@@ -82,8 +85,12 @@ impl Masters {
         }
         let known = self.all().into_keys();
         let gone: Vec<u64> = known.filter(|id| !registry.masters.contains_key(id)).collect();
-        gone.into_iter().for_each(|node_id| self.forget(node_id));
-        registry.masters.values().for_each(|master| self.learn(master.clone()));
+        for node_id in gone {
+            self.forget(node_id);
+        }
+        for master in registry.masters.values() {
+            self.learn(master.clone());
+        }
     }
 
     /// Applies a committed entry's changes of the membership, the format and the cluster id.
@@ -91,7 +98,9 @@ impl Masters {
         for kind in batch.commands.iter().filter_map(|command| command.command.as_ref()) {
             match kind {
                 Kind::PutMasters(put) => {
-                    put.masters.iter().for_each(|master| self.learn(master.clone()));
+                    for master in &put.masters {
+                        self.learn(master.clone());
+                    }
                 }
                 Kind::RemoveMaster(remove) => self.forget(remove.node_id),
                 Kind::PutFormat(put) => self.shared.committed.lock().format = put.format,

@@ -87,7 +87,8 @@ impl NodeIdentity {
             let joined =
                 join::join(&flags.join, identity, &node.record(), stored_identity.as_ref()).await;
             let joined = joined.map_err(NodeIdentityError::Join)?;
-            (node.node_id, node.initial_masters) = (joined.node_id, joined.masters);
+            node.node_id = joined.node_id;
+            node.initial_masters = joined.masters;
             return Ok(node);
         }
         let founders = founders(&flags.initial_cluster);
@@ -137,17 +138,13 @@ impl NodeIdentity {
     #[cfg(test)]
     pub(crate) fn single_node() -> Self {
         let bound = SocketAddr::from(([127, 0, 0, 1], 5050));
-        let address = bound.to_string();
-        let hostname = bound.ip().to_string();
-        let initial_masters = vec![(1, address.clone())];
-        let format = mezzo_master_core::NEWEST_FORMAT;
         Self {
             node_id: 1,
-            address,
-            hostname,
+            address: bound.to_string(),
+            hostname: bound.ip().to_string(),
             advertised: bound,
-            format,
-            initial_masters,
+            format: mezzo_master_core::NEWEST_FORMAT,
+            initial_masters: vec![(1, bound.to_string())],
             is_founder: true,
         }
     }

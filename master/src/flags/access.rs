@@ -198,10 +198,10 @@ impl AccessFlags {
             identity = identity.allowing_plaintext();
         }
         if !self.can_authenticate() && acceptor.is_none() {
-            return match self.flag_values().any(|flag| flag.value.as_deref() == Some("true")) {
-                true => Err(AccessError::NoVerifier),
-                false => Ok(Access { identity, ..Access::default() }),
-            };
+            if self.flag_values().any(|flag| flag.value.as_deref() == Some("true")) {
+                return Err(AccessError::NoVerifier);
+            }
+            return Ok(Access { identity, ..Access::default() });
         }
         let principal = identity.principal(self.credentials.is_some());
         if has_peers && principal.is_none() {

@@ -72,9 +72,13 @@ impl Audit {
             return;
         }
         let Some(subscription) = self.subscribing.remove(&stream) else { return };
-        let error = event.error.as_ref().map(|error| error.message.as_str());
+
+        let outcome = match &event.error {
+            Some(error) => Err(error.message.as_str()),
+            None => Ok(()),
+        };
         let _span = spans.enter_stream(stream);
-        subscription.log_outcome(&error.map_or(Ok(()), Err));
+        subscription.log_outcome(&outcome);
     }
 }
 
@@ -107,7 +111,9 @@ fn log_launches(message: &MasterToAgent) {
     match &message.message {
         Some(Message::RunTask(run)) => log_launch(&run.framework_info, &run.task_info),
         Some(Message::RunTaskGroup(run)) => {
-            run.task_infos.iter().for_each(|task| log_launch(&run.framework_info, task));
+            for task in &run.task_infos {
+                log_launch(&run.framework_info, task);
+            }
         }
         _ => {}
     }

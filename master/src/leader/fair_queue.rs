@@ -111,10 +111,14 @@ mod tests {
     #[test]
     fn caller_waits_for_at_most_one_slow_message() {
         let mut fair_queue = FairQueue::default();
-        (0..100).for_each(|number| fair_queue.push("greedy", number));
+        for number in 0..100 {
+            fair_queue.push("greedy", number);
+        }
         assert_eq!(take(&mut fair_queue, 2), ["greedy"; 2]);
         for _ in 0..10 {
-            (0..3).for_each(|number| fair_queue.push("modest", number));
+            for number in 0..3 {
+                fair_queue.push("modest", number);
+            }
             assert_eq!(take(&mut fair_queue, 3), ["modest"; 3]);
         }
         assert_eq!(take(&mut fair_queue, 200), ["greedy"; 98]);
@@ -137,8 +141,14 @@ mod tests {
             fair_queue.push("greedy", number);
             take(&mut fair_queue, 1);
         }
-        (0..3000).for_each(|number| fair_queue.push("new", number));
-        (0..2).for_each(|number| fair_queue.push("greedy", number));
+
+        for number in 0..3000 {
+            fair_queue.push("new", number);
+        }
+        for number in 0..2 {
+            fair_queue.push("greedy", number);
+        }
+
         // The queue serves the caller that has used the least processing time. "greedy" has used
         // 10 s. "new" does not start at zero but at 9 s, the total that "greedy" had when its last
         // message was taken. So "greedy" gets another turn after "new" has used 1 s, which is 1000

@@ -147,7 +147,6 @@ impl Handle {
     pub(crate) fn new() -> (Self, Inbox) {
         let (calls, call_receiver) = mpsc::channel(INPUT_QUEUE);
         let (agents, agent_receiver) = mpsc::channel(INPUT_QUEUE);
-        let next_id = Arc::new(AtomicU64::new(1));
         let fair_queue_len = Arc::new(AtomicUsize::new(0));
         let inbox = Inbox::new(
             call_receiver,
@@ -155,9 +154,17 @@ impl Handle {
             agents.downgrade(),
             Arc::clone(&fair_queue_len),
         );
-        let agent_memory = Arc::new(Semaphore::new(AGENT_INPUT_BYTES_MAX as usize));
-        let names = StreamNames::default();
-        (Self { calls, agents, agent_memory, fair_queue_len, next_id, names, charge: None }, inbox)
+
+        let handle = Self {
+            calls,
+            agents,
+            agent_memory: Arc::new(Semaphore::new(AGENT_INPUT_BYTES_MAX as usize)),
+            fair_queue_len,
+            next_id: Arc::new(AtomicU64::new(1)),
+            names: StreamNames::default(),
+            charge: None,
+        };
+        (handle, inbox)
     }
 
     /// Returns a handle with which to send one call. `charge` is that call's reservation in the

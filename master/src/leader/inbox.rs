@@ -180,12 +180,17 @@ impl Inbox {
         let caller = self.caller_of(&message);
         let bytes = bytes_of(&message);
         if bytes > 0 && self.waiting_bytes.usage(&caller) >= CALLER_BYTES_MAX {
-            return refuse(message);
+            refuse(message);
+            return;
         }
         self.waiting_bytes.take(&caller, bytes);
         match &message {
-            Message::Stream { stream, .. } => drop(self.streams.insert(*stream, caller.clone())),
-            Message::Input(Input::StreamClosed { stream }) => drop(self.streams.remove(stream)),
+            Message::Stream { stream, .. } => {
+                self.streams.insert(*stream, caller.clone());
+            }
+            Message::Input(Input::StreamClosed { stream }) => {
+                self.streams.remove(stream);
+            }
             _ => {}
         }
         self.fair_queue_len.fetch_add(1, Ordering::Relaxed);
@@ -295,7 +300,13 @@ mod tests {
             });
             answered.try_recv().is_ok()
         };
-        let queued = (0..5000).filter(|_| !is_refused("greedy")).count();
+
+        let mut queued = 0;
+        for _ in 0..5000 {
+            if !is_refused("greedy") {
+                queued += 1;
+            }
+        }
         assert_eq!(queued, CALLER_BYTES_MAX.div_ceil(CALL_BYTES + FREE_BYTES));
         assert!(!is_refused("modest"));
         while inbox.try_recv().is_some() {}

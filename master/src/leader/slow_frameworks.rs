@@ -124,7 +124,8 @@ impl<L: Log> Leader<L> {
         }
         let bytes = queued_bytes(&event, encoded);
         if let Err(full) = events.send(event, bytes) {
-            return self.end_slow_stream(stream, full);
+            self.end_slow_stream(stream, full);
+            return;
         }
         self.unmeasured_bytes += bytes;
         if self.unmeasured_bytes >= MEASURE_INTERVAL_BYTES {

@@ -82,8 +82,12 @@ fn disconnects_frameworks_with_largest_backlog_first() {
         let event = reader.recv().now_or_never().flatten();
         event.is_some_and(|event| event.error.is_some())
     };
-    let disconnected =
-        readers.iter_mut().filter_map(|reader| received_error(reader).then_some(())).count();
+    let mut disconnected = 0;
+    for reader in &mut readers {
+        if received_error(reader) {
+            disconnected += 1;
+        }
+    }
     assert_eq!(
         disconnected,
         401 - leader.streams.len(),

@@ -154,9 +154,9 @@ fn read_framework(
         ("operations", &counts.operations()[..], operation_name),
     ] {
         let mut total = 0;
-        for (number, count) in (0..).zip(by_type) {
-            // Skip type number 0, which is UNKNOWN.
-            let Some(kind) = type_name(number).filter(|_| number != 0) else { continue };
+        // Skip type number 0, which is UNKNOWN.
+        for (number, count) in (0..).zip(by_type).skip(1) {
+            let Some(kind) = type_name(number) else { continue };
             total += count.get();
             readings.counter(format!("{prefix}/{name}/{}", kind.to_lowercase()), count.get());
         }

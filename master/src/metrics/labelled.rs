@@ -42,9 +42,9 @@ pub(super) fn framework(
         ("master_framework_events", &counts.events()[..], event_name),
         ("master_framework_operations", &counts.operations()[..], operation_name),
     ] {
-        for (number, count) in (0..).zip(by_type) {
-            // Skip type number 0, which is UNKNOWN.
-            let Some(kind) = type_name(number).filter(|_| number != 0) else { continue };
+        // Skip type number 0, which is UNKNOWN.
+        for (number, count) in (0..).zip(by_type).skip(1) {
+            let Some(kind) = type_name(number) else { continue };
             families.counter(family, &labels.with([("type", kind)]), count.get() as f64);
         }
     }

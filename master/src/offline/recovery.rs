@@ -118,7 +118,9 @@ impl fmt::Display for Recovery {
             ("lost", &report.lost),
             ("consequence", &report.consequences),
         ] {
-            lines.iter().try_for_each(|line| writeln!(f, "  {label}: {line}"))?;
+            for line in lines {
+                writeln!(f, "  {label}: {line}")?;
+            }
         }
         writeln!(
             f,

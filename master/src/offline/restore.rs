@@ -238,7 +238,8 @@ mod tests {
         assert!(error.contains("written by a newer Mezzo"), "{error}");
 
         let mut node = crate::cluster::node_identity::NodeIdentity::single_node();
-        (node.node_id, node.initial_masters[0].0) = (summary.node_id, summary.node_id);
+        node.node_id = summary.node_id;
+        node.initial_masters[0].0 = summary.node_id;
         let store = RegistryStore::open(&new).expect("opens");
         let after = crate::registry::replica::lead_once_as(store, node).await;
         assert_eq!(after.counters.cluster_id, before.counters.cluster_id);

@@ -176,13 +176,17 @@ impl Replica {
         let masters = Masters::new(peers, identity.clone(), node, log.peer_metadata());
         masters.replace(&registry);
         let membership = MembershipRequests::new(log.clone());
-        let node_id = node.node_id;
-        let leader = None;
-        let stepping_down = false;
-        Ok((
-            Self { node_id, log, events, store, masters, membership, leader, stepping_down },
-            registry,
-        ))
+        let replica = Self {
+            node_id: node.node_id,
+            log,
+            events,
+            store,
+            masters,
+            membership,
+            leader: None,
+            stepping_down: false,
+        };
+        Ok((replica, registry))
     }
 
     /// Returns whether this master is the only member.

@@ -51,7 +51,9 @@ impl Standby {
         let initial_network = flags.initial_network();
         let mut standby = Self { core, state, initial_network, clock, view, metrics };
         standby.core.load(clock.now(), registry);
-        registry.state.values().for_each(|record| standby.state.apply(record));
+        for record in registry.state.values() {
+            standby.state.apply(record);
+        }
         standby.update_view();
         standby
     }
@@ -62,7 +64,9 @@ impl Standby {
         for command in &entry.commands {
             match &command.command {
                 Some(Command::PutState(put)) => {
-                    put.records.iter().for_each(|record| self.state.apply(record))
+                    for record in &put.records {
+                        self.state.apply(record);
+                    }
                 }
                 _ => self.core.apply(now, command),
             }

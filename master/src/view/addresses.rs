@@ -53,7 +53,11 @@ impl View {
         let (framework, task) = self.latest_run(framework, id)?;
         let is_visible = Viewer::of(caller)
             .is_none_or(|viewer| viewer.sees_task(task.user(), task.role(), &framework.facts.info));
-        let task = is_visible.then(|| task.decode())?;
+        if !is_visible {
+            return None;
+        }
+
+        let task = task.decode();
         Some(TaskRoute {
             in_pod: task.in_pod(),
             agent_id: task.agent_id.value,

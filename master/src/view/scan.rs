@@ -210,9 +210,9 @@ mod tests {
                 let resource = Resource { allocation_role, ..resource.clone() };
                 let revocable = Resource { revocable: true, ..resource.clone() };
                 let provided = Resource { provider_id: Some("p".into()), ..resource.clone() };
-                [resource, revocable, provided]
-                    .into_iter()
-                    .for_each(|variant| resources.insert(variant));
+                for variant in [resource, revocable, provided] {
+                    resources.insert(variant);
+                }
             }
         }
         assert!(resources.iter().count() > 100);

@@ -226,7 +226,8 @@ impl Snapshot {
         self.last_requests.record(Form::Json);
         if read == Read::Roles {
             let text = json::to_vec(&self.get_roles());
-            return parts.put(text.into());
+            parts.put(text.into());
+            return;
         }
         parts.literal("{");
         match read {

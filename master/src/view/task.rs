@@ -165,7 +165,7 @@ impl TaskEntry {
             bytes.extend_from_slice(uuid);
         }
         let added = delta.status.as_ref().and_then(|status| status.plugin_labels.as_ref());
-        let bytes = with_plugin_labels(bytes, added.filter(|_| !self.has_plugin_labels));
+        let bytes = with_plugin_labels(bytes, if self.has_plugin_labels { None } else { added });
         TaskEntry::from_encoded(
             Bytes::from(bytes.into_boxed_slice()),
             self.has_plugin_labels || added.is_some(),

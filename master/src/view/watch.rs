@@ -247,11 +247,9 @@ impl View {
     /// Closes the event streams of all subscribers. Called when the ACLs change, because each
     /// stream is filtered by the permissions that its subscriber had when it subscribed.
     pub(crate) fn disconnect_listeners(&self) {
-        self.broadcaster
-            .listeners
-            .lock()
-            .iter()
-            .for_each(|listener| listener.close_signal.notify_one());
+        for listener in self.broadcaster.listeners.lock().iter() {
+            listener.close_signal.notify_one();
+        }
     }
 
     /// Subscribes to the current state and all later events. If that exceeds the subscriber limit,

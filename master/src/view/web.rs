@@ -132,8 +132,10 @@ impl web::Agent for AgentEntry {
         if let Some(time) = suspicion(self).and_then(|suspicion| suspicion.silent_since) {
             return seconds(time.nanoseconds);
         }
-        let drain = self.facts.drain.filter(|_| self.facts.state == AgentState::Active);
-        seconds(drain.map_or(self.facts.since_unix_ns, |(_, since)| since))
+        match self.facts.drain {
+            Some((_, since)) if self.facts.state == AgentState::Active => seconds(since),
+            _ => seconds(self.facts.since_unix_ns),
+        }
     }
 
     fn registered_at(&self) -> f64 {

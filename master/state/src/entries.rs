@@ -45,13 +45,15 @@ pub(crate) fn write(
     Write { changes, sequence, essential }: Write,
 ) -> Result<Response, StateError> {
     validate(namespace, &changes)?;
-    if let Some(lease) =
-        lease.as_ref().filter(|lease| (1..=lease.last_sequence).contains(&sequence))
+
+    // A numbered write is applied only once. A retry gets the original response.
+    if let Some(lease) = &lease
+        && (1..=lease.last_sequence).contains(&sequence)
     {
-        return match sequence == lease.last_sequence {
-            true => Ok(Response { version: lease.last_version, ..Response::default() }),
-            false => Err(StateError::OutOfOrder { found: sequence, last: lease.last_sequence }),
-        };
+        if sequence != lease.last_sequence {
+            return Err(StateError::OutOfOrder { found: sequence, last: lease.last_sequence });
+        }
+        return Ok(Response { version: lease.last_version, ..Response::default() });
     }
     let conflict = changes.iter().find_map(|change| conflict_of(records, namespace, change));
     if conflict.is_some() {
@@ -59,10 +61,11 @@ pub(crate) fn write(
     }
     let (version, revision) = records.next_revision();
     let lease = match lease {
-        Some(lease) => (sequence > 0).then(|| {
+        Some(lease) if sequence > 0 => {
             let lease = LeaseRecord { last_sequence: sequence, last_version: version, ..lease };
-            put(namespace.lease(), namespace.principal, Value::Lease(lease))
-        }),
+            Some(put(namespace.lease(), namespace.principal, Value::Lease(lease)))
+        }
+        Some(_) => None,
         // Revoke an expired lease. Its holder could otherwise renew it, and continue unaware of
         // this write.
         None => records.get(&namespace.lease()).map(|_| delete(namespace.lease())),
@@ -92,12 +95,13 @@ fn validate(namespace: &Namespace, changes: &[Change]) -> Result<(), StateError>
     // Each record repeats the principal, so check before building the records.
     check_commit_size(changes.len() * namespace.principal.len())?;
     let mut keys = BTreeSet::new();
-    changes.iter().try_for_each(|change| {
+    for change in changes {
         require(!change.key.is_empty(), "key", "must not be empty")?;
         at_most(KEY_BYTES_MAX, "bytes in a key", change.key.len())?;
         at_most(VALUE_BYTES_MAX, "bytes in a value", change.value().len())?;
-        require(keys.insert(&change.key), "changes", "a write may change each key only once")
-    })
+        require(keys.insert(&change.key), "changes", "a write may change each key only once")?;
+    }
+    Ok(())
 }
 
 fn conflict_of(records: &Records, namespace: &Namespace, change: &Change) -> Option<Conflict> {

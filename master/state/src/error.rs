@@ -54,7 +54,7 @@ pub(crate) fn require(
     field: &'static str,
     rule: &'static str,
 ) -> Result<(), StateError> {
-    is_valid.then_some(()).ok_or(StateError::Invalid { field, rule })
+    if is_valid { Ok(()) } else { Err(StateError::Invalid { field, rule }) }
 }
 
 /// Checks a count in a call against its limit. `unit` names the counted things, in the plural.
@@ -62,5 +62,5 @@ pub(crate) fn require(
 /// # Errors
 /// `found` exceeds `max`.
 pub fn at_most(max: usize, unit: &'static str, found: usize) -> Result<(), StateError> {
-    (found <= max).then_some(()).ok_or(StateError::TooMany { unit, found, max })
+    if found <= max { Ok(()) } else { Err(StateError::TooMany { unit, found, max }) }
 }

@@ -59,7 +59,9 @@ impl Masters {
         while let Some(effect) = self.leader.poll_effect() {
             match effect {
                 Effect::Persist(put) => {
-                    put.records.iter().for_each(|record| self.follower.apply(record));
+                    for record in &put.records {
+                        self.follower.apply(record);
+                    }
                     self.commands += 1;
                 }
                 Effect::LeaseEnded { epoch } => self.ended_leases.push(epoch),

@@ -38,7 +38,8 @@ pub fn serve_file(method: &Method, path: &str, accepts_gzip: bool) -> Option<Res
     // The names of assets contain the hash of their content.
     let is_asset = path.starts_with("assets/");
     let find = |path| COMPRESSED.iter().find(|(name, _)| *name == path);
-    let Some(&(name, compressed)) = find(path).or(find("index.html").filter(|_| !is_asset)) else {
+    let fallback = if is_asset { None } else { find("index.html") };
+    let Some(&(name, compressed)) = find(path).or(fallback) else {
         let message = "this version of the web interface has no such file; reload the page\n";
         return Some((StatusCode::NOT_FOUND, message).into_response());
     };

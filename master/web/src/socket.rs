@@ -99,7 +99,10 @@ fn accept_key(request: &Request) -> Option<String> {
     let is_handshake = request.method() == Method::GET
         && value(header::UPGRADE)?.eq_ignore_ascii_case(b"websocket")
         && value(header::SEC_WEBSOCKET_VERSION)? == b"13";
-    value(header::SEC_WEBSOCKET_KEY).filter(|_| is_handshake).map(derive_accept_key)
+    if !is_handshake {
+        return None;
+    }
+    value(header::SEC_WEBSOCKET_KEY).map(derive_accept_key)
 }
 
 impl Tab {

@@ -339,9 +339,11 @@ mod reading {
     #[test]
     fn nesting_is_bounded() {
         let nested = |levels: usize| {
-            (1..levels).fold(r#"{"value":"c"}"#.to_owned(), |parent, _| {
-                format!(r#"{{"value":"c","parent":{parent}}}"#)
-            })
+            let mut text = r#"{"value":"c"}"#.to_owned();
+            for _ in 1..levels {
+                text = format!(r#"{{"value":"c","parent":{text}}}"#);
+            }
+            text
         };
         read::<v1::ContainerId>(&nested(crate::MAX_DEPTH));
         let error = from_slice::<v1::ContainerId>(nested(crate::MAX_DEPTH + 1).as_bytes());

@@ -19,7 +19,11 @@ fn task(name: &str, unknown: &[u8]) -> Vec<u8> {
 
 #[test]
 fn extracts_task_bytes_without_copying() {
-    let (a, b, c, d) = (task("a", b"new"), task("b", b""), task("c", b"!"), task("d", b"?"));
+    let a = task("a", b"new");
+    let b = task("b", b"");
+    let c = task("c", b"!");
+    let d = task("d", b"?");
+
     let launch = field(2, &[field(1, &a), field(1, &b)].concat());
     // In this operation, the `launch_group` field is encoded before the `launch` field.
     // `task_infos` must still return the task of `launch` first.

@@ -41,7 +41,8 @@ impl Layout {
     fn nested(self, number: u32) -> Option<Layout> {
         let shape = match self {
             Layout::Message(shape) => shape,
-            Layout::Entry(value) => return value.filter(|_| number == VALUE).map(Layout::Message),
+            Layout::Entry(value) if number == VALUE => return value.map(Layout::Message),
+            Layout::Entry(_) => return None,
         };
         match shape.fields.iter().find(|field| field.number == number)?.inner {
             Inner::One(inner) | Inner::Each(inner) => Some(Layout::Message(inner)),

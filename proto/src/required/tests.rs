@@ -147,9 +147,11 @@ fn merges_split_message_before_checking() {
 #[test]
 fn nesting_is_bounded() {
     let nested = |levels: usize| {
-        (1..levels).fold(ContainerId { value: "c".to_owned(), parent: None }, |parent, _| {
-            ContainerId { value: "c".to_owned(), parent: Some(Box::new(parent)) }
-        })
+        let mut id = ContainerId { value: "c".to_owned(), parent: None };
+        for _ in 1..levels {
+            id = ContainerId { value: "c".to_owned(), parent: Some(Box::new(id)) };
+        }
+        id
     };
     let deepest = nested(crate::MAX_DEPTH).encode_to_vec();
     assert!(decode_checked::<ContainerId>(&deepest).is_ok());
@@ -193,7 +195,9 @@ fn rejects_message_above_memory_limit() {
 fn the_list_of_missing_fields_is_bounded() {
     // A thousand empty offer ids.
     let mut accept = Vec::new();
-    (0..1000).for_each(|_| accept.extend_from_slice(&[0x0a, 0]));
+    for _ in 0..1000 {
+        accept.extend_from_slice(&[0x0a, 0]);
+    }
     let mut call = unhex("22d00f");
     call.extend_from_slice(&accept);
     let Err(DecodeError::Missing { fields }) = decode_checked::<Call>(&call) else {

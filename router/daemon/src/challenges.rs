@@ -52,7 +52,11 @@ impl Lookups {
     fn admit(&self, now: Duration, host: &str, token: &str) -> Option<String> {
         let is_name =
             host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte));
-        let is_admitted = is_name && self.0.lock().try_take(now.as_nanos() as u64, LOOKUP_RATE, 1);
+        if !is_name {
+            return None;
+        }
+
+        let is_admitted = self.0.lock().try_take(now.as_nanos() as u64, LOOKUP_RATE, 1);
         is_admitted.then(|| format!("{CHALLENGES_PATH}/{token}?host={host}"))
     }
 }

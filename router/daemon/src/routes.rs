@@ -112,7 +112,7 @@ impl Routes {
             self.current.remove(id);
         } else {
             self.current.insert(id.clone(), app);
-        };
+        }
         self.publish(id);
     }
 

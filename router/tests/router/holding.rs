@@ -67,7 +67,8 @@ async fn responds_with_the_reason_when_the_time_is_up() {
     ] {
         let (router, address) = start(Limits { response: SHORT, table_age, ..Limits::default() });
         router.set(&key("web"), &sleeping("web")).unwrap();
-        let _socket = has_backend.then(|| starting_backend(&router));
+        let _socket = if has_backend { Some(starting_backend(&router)) } else { None };
+
         let mut client = Wire::open(address, GET).await;
         assert_eq!(client.status().await, 503);
         let text = client.until("\n").await.unwrap();

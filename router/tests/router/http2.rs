@@ -162,7 +162,8 @@ async fn disconnects_client_that_keeps_resetting_streams() {
         }
         frames.extend(frame(PING, 0, &[0; 8]));
         if client.0.write_all(&frames).await.is_err() || client.next_frame(PING).await.is_none() {
-            return assert!(batch >= 10, "disconnected in batch {batch}");
+            assert!(batch >= 10, "disconnected in batch {batch}");
+            return;
         }
     }
     panic!("the router has accepted 5,000 resets");

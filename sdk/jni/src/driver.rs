@@ -196,7 +196,10 @@ impl<S: Default + Send + Sync + 'static> Driver<S> {
     ) {
         let mut callbacks = match self.while_running(subscribe) {
             Some(Ok(callbacks)) => callbacks,
-            Some(Err(error)) => return self.fail(vm, &mut listener, &error),
+            Some(Err(error)) => {
+                self.fail(vm, &mut listener, &error);
+                return;
+            }
             None => return,
         };
         if let Err(error) = self.dispatch(vm, &mut listener, &mut callbacks) {

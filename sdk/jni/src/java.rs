@@ -47,7 +47,10 @@ pub(crate) fn message<M: Message + Default>(env: &mut Env, message: JObject) -> 
 
 /// Reads a message that may be null.
 pub(crate) fn optional<M: Message + Default>(env: &mut Env, object: JObject) -> Result<Option<M>> {
-    (!object.is_null()).then(|| message(env, object)).transpose()
+    if object.is_null() {
+        return Ok(None);
+    }
+    message(env, object).map(Some)
 }
 
 /// Reads each element of a `Collection` with `read`.

@@ -138,7 +138,9 @@ async fn connect(path: &Path, name: Option<String>) -> Result<Store> {
             return Err(LogError::OtherLog { path: path.to_owned(), recorded, name }.into());
         }
         // A new, empty log would make the framework forget its tasks, so the log must still exist.
-        Some(_) => _ = store.bounds().await?,
+        Some(_) => {
+            store.bounds().await?;
+        }
         None => {
             store.create().await?;
             directory::write_name(path, &name)?;

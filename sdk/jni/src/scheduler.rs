@@ -149,8 +149,10 @@ pub fn revive_all<'a>(env: EnvUnowned<'a>, this: JObject) -> JObject<'a> {
 pub fn revive_roles<'a>(env: EnvUnowned<'a>, this: JObject, roles: JObject) -> JObject<'a> {
     send(env, &this, |env| {
         let roles = collection(env, roles, string)?;
-        Ok((!roles.is_empty())
-            .then(|| Call { revive: Some(call::Revive { roles }), ..of_type(Type::Revive) }))
+        if roles.is_empty() {
+            return Ok(None);
+        }
+        Ok(Some(Call { revive: Some(call::Revive { roles }), ..of_type(Type::Revive) }))
     })
 }
 
@@ -164,8 +166,10 @@ pub fn suppress_all<'a>(env: EnvUnowned<'a>, this: JObject) -> JObject<'a> {
 pub fn suppress_roles<'a>(env: EnvUnowned<'a>, this: JObject, roles: JObject) -> JObject<'a> {
     send(env, &this, |env| {
         let roles = collection(env, roles, string)?;
-        Ok((!roles.is_empty())
-            .then(|| Call { suppress: Some(call::Suppress { roles }), ..of_type(Type::Suppress) }))
+        if roles.is_empty() {
+            return Ok(None);
+        }
+        Ok(Some(Call { suppress: Some(call::Suppress { roles }), ..of_type(Type::Suppress) }))
     })
 }
 

@@ -82,8 +82,9 @@ impl Connection {
                 SessionEnd::Ended(end_reason) => break end_reason,
                 SessionEnd::Lost(reason) => reason,
             };
-            let Some(recovery_timeout) = self.recovery_timeout.filter(|_| !shutdown_requested)
-            else {
+
+            let recovery_timeout = if shutdown_requested { None } else { self.recovery_timeout };
+            let Some(recovery_timeout) = recovery_timeout else {
                 let reason = if shutdown_requested {
                     "the agent requested a shutdown and disconnected".to_owned()
                 } else {

@@ -57,7 +57,9 @@ impl Fallback {
         let mut taken = Vec::new();
         self.offers.retain(|(_, offer)| {
             let is_needed = agents.contains(&offer.agent_id.value);
-            taken.extend(is_needed.then(|| offer.id.clone()));
+            if is_needed {
+                taken.push(offer.id.clone());
+            }
             !is_needed
         });
         taken
@@ -92,7 +94,10 @@ impl Fallback {
 
 /// Builds the DECLINE call, unless there are no offers. The default for `refuse_seconds` is 5.
 pub(super) fn decline(offer_ids: Vec<v1::OfferId>, refuse_seconds: Option<f64>) -> Option<Call> {
-    (!offer_ids.is_empty()).then(|| Call {
+    if offer_ids.is_empty() {
+        return None;
+    }
+    Some(Call {
         r#type: Some(call::Type::Decline as i32),
         decline: Some(call::Decline { offer_ids, filters: Some(v1::Filters { refuse_seconds }) }),
         ..Call::default()

@@ -28,10 +28,11 @@ impl Members {
             return Vec::new();
         }
         self.doomed.remove(id);
-        let Some(gang) = self.gangs.remove(id).filter(|_| state != v1::TaskState::TaskFinished)
-        else {
+        let Some(gang) = self.gangs.remove(id) else { return Vec::new() };
+        if state == v1::TaskState::TaskFinished {
             return Vec::new();
-        };
+        }
+
         let mut kills = Vec::new();
         for id in gang.iter() {
             // The id of a finished task may belong to a later gang by now.

@@ -90,10 +90,22 @@ impl Placer {
     pub(super) fn handle(&mut self, now: Instant, event: Event) {
         self.is_stuck &= !matches!(event, Event::Availability(_) | Event::Offers(_));
         match event {
-            Event::Availability(update) => return self.view.update(update),
-            Event::Offers(offers) => return self.fallback.hold(now, offers),
-            Event::Rescinded(id) => return self.fallback.rescind(&id),
-            Event::Update(status) => return self.handle_status(status),
+            Event::Availability(update) => {
+                self.view.update(update);
+                return;
+            }
+            Event::Offers(offers) => {
+                self.fallback.hold(now, offers);
+                return;
+            }
+            Event::Rescinded(id) => {
+                self.fallback.rescind(&id);
+                return;
+            }
+            Event::Update(status) => {
+                self.handle_status(status);
+                return;
+            }
             Event::CommitResult(ref result) => self.handle_result(now, result),
             Event::Subscribed { .. } => {
                 self.is_connected = true;
@@ -112,8 +124,11 @@ impl Placer {
     }
 
     pub(super) fn next_due(&self) -> Option<Instant> {
+        if !self.is_connected {
+            return None;
+        }
         let deadlines = [self.paused_until, self.retry_at, self.fallback.next_due()];
-        deadlines.into_iter().flatten().min().filter(|_| self.is_connected)
+        deadlines.into_iter().flatten().min()
     }
 
     /// Runs the timers, and commits the gangs that fit.
@@ -121,7 +136,10 @@ impl Placer {
         if !self.is_connected {
             return;
         }
-        self.is_stuck &= self.paused_until.take_if(|due| *due <= now).is_none();
+
+        if self.paused_until.take_if(|due| *due <= now).is_some() {
+            self.is_stuck = false;
+        }
         if self.retry_at.take_if(|due| *due <= now).is_some() {
             self.reconcile();
             self.fallback.record_attempt(self.waiting.is_empty());
@@ -149,7 +167,11 @@ impl Placer {
             self.is_stuck = true;
             return;
         };
-        tasks.iter().for_each(|task| self.view.claim(task));
+
+        for task in &tasks {
+            self.view.claim(task);
+        }
+
         self.counter += 1;
         let id = format!("gang-{}", self.counter);
         let offers = self.fallback.take_for(&tasks);
@@ -162,7 +184,9 @@ impl Placer {
     /// used for it.
     fn finish(&mut self, id: &str, is_placed: bool) -> Option<Attempt> {
         let mut attempt = self.in_flight.remove(id)?;
-        attempt.tasks.iter().for_each(|task| self.view.settle(task, is_placed));
+        for task in &attempt.tasks {
+            self.view.settle(task, is_placed);
+        }
         self.calls.extend(decline(std::mem::take(&mut attempt.offers), Some(0.0)));
         self.fallback.record_attempt(is_placed);
         self.is_stuck &= is_placed;
@@ -204,7 +228,9 @@ impl Placer {
         }
         self.members.insert(&attempt.tasks);
         self.events.push_back(GangEvent::Placed(attempt.tasks));
-        attempt.denials.into_values().for_each(|status| self.handle_status(status));
+        for status in attempt.denials.into_values() {
+            self.handle_status(status);
+        }
     }
 
     /// Omits the agents, because the master reports any task on an unreachable agent as

@@ -105,10 +105,7 @@ impl Client {
         let mut peer = self.peer.clone();
         for _ in 0..=MAX_REDIRECTS {
             let is_original_peer = peer.target.address == self.peer.target.address;
-            let idle = match is_original_peer {
-                true => self.idle.lock().take(),
-                false => None,
-            };
+            let idle = if is_original_peer { self.idle.lock().take() } else { None };
             let mut request = peer.request(self.path, message.clone());
             *request.method_mut() = method.clone();
             let (reply, sender) =

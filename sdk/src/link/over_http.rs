@@ -158,10 +158,12 @@ async fn post(
         return None;
     }
     let code = u32::from(reply.code.as_u16());
-    let message = match reply.code.is_success() {
+    let message = if reply.code.is_success() {
         // Drain the body so that the connection can be reused.
-        true => reply.bytes().await.map(|_| String::new()).ok()?,
-        false => reply.error_message().await,
+        reply.bytes().await.ok()?;
+        String::new()
+    } else {
+        reply.error_message().await
     };
     Some((code, message, sender))
 }

@@ -90,7 +90,10 @@ fn update_rollback_and_graceful_drain_fail_no_request() {
             && items(&app["tasks"]).iter().all(|task| task["slaveId"] != drained))
         .then_some(())
     });
-    loads.into_iter().flatten().for_each(Load::finish);
+
+    for load in loads.into_iter().flatten() {
+        load.finish();
+    }
 }
 
 #[test]

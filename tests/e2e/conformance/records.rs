@@ -140,7 +140,9 @@ fn set_unless_oneof_taken(message: &mut DynamicMessage, field: &FieldDescriptor,
 /// Returns a recognisable value: the field's name for strings, and the field's number for numbers.
 fn sample_value(field: &FieldDescriptor) -> Value {
     let number = field.number();
-    if let (true, Kind::Message(entry)) = (field.is_map(), field.kind()) {
+    if field.is_map()
+        && let Kind::Message(entry) = field.kind()
+    {
         let value = sample_value(&entry.map_entry_value_field());
         return Value::Map(HashMap::from([(MapKey::String("key".to_owned()), value)]));
     }
@@ -214,7 +216,10 @@ fn stored_records_keep_meaning_and_encoding() {
         }
     }
     if std::env::var_os("MEZZO_RECORD").is_some() {
-        return missing.iter().for_each(append_case);
+        for sample in &missing {
+            append_case(sample);
+        }
+        return;
     }
     let missing: Vec<String> =
         missing.iter().map(|m| format!("{} {{ {m} }}", m.descriptor().name())).collect();

@@ -28,8 +28,12 @@ impl Tables {
         let mut tables = Self::default();
         for file in set.file.iter().filter(|file| file.package().starts_with("mezzo.v1")) {
             let scope = mesos_name(file.package());
-            file.message_type.iter().for_each(|message| tables.add_message(message, &scope));
-            file.enum_type.iter().for_each(|value| tables.add_enum(value, &scope));
+            for message in &file.message_type {
+                tables.add_message(message, &scope);
+            }
+            for value in &file.enum_type {
+                tables.add_enum(value, &scope);
+            }
         }
         tables
     }
@@ -45,8 +49,13 @@ impl Tables {
             self.fields.push(format!("{name}\t\t\t\t\t\t\t"));
         }
         self.fields.extend(message.field.iter().map(|field| field_row(field, message, &name)));
-        message.enum_type.iter().for_each(|value| self.add_enum(value, &name));
-        message.nested_type.iter().for_each(|nested| self.add_message(nested, &name));
+
+        for value in &message.enum_type {
+            self.add_enum(value, &name);
+        }
+        for nested in &message.nested_type {
+            self.add_message(nested, &name);
+        }
     }
 
     fn add_enum(&mut self, descriptor: &EnumDescriptorProto, scope: &str) {

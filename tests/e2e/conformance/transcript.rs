@@ -129,10 +129,14 @@ impl Placeholders {
         // Replace longer ids first, because one id may be a prefix of another.
         let mut known: Vec<(&String, &String)> = self.by_text.iter().collect();
         known.sort_by_key(|(id, _)| std::cmp::Reverse(id.len()));
-        known.iter().fold(text.to_owned(), |text, (id, name)| match id.len() {
-            0..8 => text,
-            _ => text.replace(id.as_str(), name),
-        })
+
+        let mut text = text.to_owned();
+        for (id, name) in known {
+            if id.len() >= 8 {
+                text = text.replace(id.as_str(), name);
+            }
+        }
+        text
     }
 }
 

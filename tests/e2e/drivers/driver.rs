@@ -23,7 +23,11 @@ impl Driver {
         let output = BufReader::new(process.stdout.take().context("stdout is not piped")?);
         let (sender, lines) = channel();
         std::thread::spawn(move || {
-            output.lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
+            for line in output.lines().map_while(Result::ok) {
+                if sender.send(line).is_err() {
+                    break;
+                }
+            }
         });
         let mut driver = Driver { process, lines, skipped: Vec::new() };
         driver.run(&format!("start({arguments})"))?;

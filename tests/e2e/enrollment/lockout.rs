@@ -81,7 +81,9 @@ fn removed_user_loses_certificate_session_token_and_streams() -> Result<()> {
     let first = &cluster.first;
     let urls = metrics_urls(&[&cluster.first], &agent);
     let certificate = Curl::with_certificate(&ann, Holder::User)?;
-    urls.iter().try_for_each(|url| certificate.wait_for("200", url))?;
+    for url in &urls {
+        certificate.wait_for("200", url)?;
+    }
     let task = deploy(&ann, "web")?;
 
     let (session, key) = open_session(&ann, Holder::User, first)?;
@@ -90,7 +92,9 @@ fn removed_user_loses_certificate_session_token_and_streams() -> Result<()> {
     let token = Curl::new(&ann, Holder::User, &["--header", &header])?;
     let mut accesses = vec![(&session, page("session")), (&token, url(&agent, "5051/state"))];
     accesses.extend(urls.iter().map(|url| (&certificate, url.clone())));
-    accesses.iter().try_for_each(|(client, url)| client.wait_for("200", url))?;
+    for (client, url) in &accesses {
+        client.wait_for("200", url)?;
+    }
 
     let mut streams = [
         started(
@@ -115,11 +119,15 @@ fn removed_user_loses_certificate_session_token_and_streams() -> Result<()> {
     for stream in &mut streams {
         end_of(stream)?;
     }
-    accesses.iter().try_for_each(|(client, url)| client.wait_for("401", url))?;
+    for (client, url) in &accesses {
+        client.wait_for("401", url)?;
+    }
 
     new_laptop.run(&["login", &cluster.user_token("ann", ADMIN)?])?;
     let namesake = Curl::with_certificate(&new_laptop, Holder::User)?;
-    urls.iter().try_for_each(|url| namesake.wait_for("200", url))?;
+    for url in &urls {
+        namesake.wait_for("200", url)?;
+    }
     new_laptop.run(&["exec", &task, "true"])?;
     for (client, url) in &accesses {
         assert_contains(&client.run(&[url]), REMOVED);

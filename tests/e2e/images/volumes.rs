@@ -205,7 +205,9 @@ fn host_path_cannot_show_the_processes_of_the_host() {
     let refused = [&chroot.to_string(), &format!("{chroot}/proc/1"), "/proc", "/proc/1"].map(list);
     umount2(&proc, MntFlags::MNT_DETACH).expect("procfs should unmount");
 
-    refused.iter().for_each(|output| assert_failed(output, "shows the machine's processes"));
+    for output in &refused {
+        assert_failed(output, "shows the machine's processes");
+    }
     fixture.assert_refused(&["--volume=/proc:/in:ro"], "shows the machine's processes");
     assert!(succeeded(&list("/proc/sys")).contains("kernel"));
 }
@@ -307,9 +309,11 @@ async fn persistent_volume_keeps_data_between_tasks_in_an_image() {
                 for offer in offers {
                     let fitted_task =
                         tasks.last().and_then(|task| OfferCapacity::of(&offer).fit(task));
-                    let launch = fitted_task
-                        .inspect(|_| drop(tasks.pop()))
-                        .map(|task| vec![operation::launch(vec![task])]);
+                    if fitted_task.is_some() {
+                        tasks.pop();
+                    }
+                    let launch = fitted_task.map(|task| vec![operation::launch(vec![task])]);
+
                     let operations = creation.take().or(launch).unwrap_or_default();
                     let refuse_for = Some(std::time::Duration::from_millis(100));
                     calls

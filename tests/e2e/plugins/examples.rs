@@ -30,7 +30,9 @@ async fn isolator_gives_each_device_to_one_task() {
     // Each of these tasks gets the resource as soon as its predecessor ends.
     let script =
         format!("{has_second} && ! {has_first} && ls firmware/a.bin && ! touch firmware/b");
-    ["a", "b"].into_iter().for_each(|id| probe.launch(with_device(id).shell(&script)));
+    for id in ["a", "b"] {
+        probe.launch(with_device(id).shell(&script));
+    }
     finishes(&mut probe, with_device("c").shell(&script)).await;
     for id in ["a", "b"] {
         assert_eq!(probe.until_ended(id).await.state(), TaskState::TaskFinished);

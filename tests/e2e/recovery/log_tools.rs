@@ -160,7 +160,9 @@ fn rejects_duplicate_node_identity() {
     let founders = (0..3).map(|index| masters.address(index).to_owned());
     let founders = Vec::from_iter(founders).join(",");
     let founder_flags = ["--initial-cluster", founders.as_str()];
-    (0..3).for_each(|index| masters.start(index, &founder_flags).expect("the master should start"));
+    for index in 0..3 {
+        masters.start(index, &founder_flags).expect("the master should start");
+    }
     let leader = masters.leader().expect("a master should be leader");
     let twin = (leader + 1) % 3;
     until_following(&mut masters, twin);

@@ -76,7 +76,9 @@ async fn paused_agent_becomes_unreachable_and_returns_with_tasks() {
     let after = files.each_ref().map(|file| pid_of(&mut cluster, file));
     assert_eq!(after, before, "the tasks should be the same processes");
 
-    files.iter().for_each(|file| signal_exit(file));
+    for file in &files {
+        signal_exit(file);
+    }
     let status = aware_probe.until_state("aware", TaskState::TaskFailed).await;
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5));
     let status = plain_probe.until_state("plain", TaskState::TaskFailed).await;

@@ -68,7 +68,8 @@ fn proxy_admits_one_browser_and_survives_its_master() {
     without_key.key = None;
     without_cookie.cookie.clear();
     let mut at_master = cluster.tab(leader);
-    (at_master.cookie, at_master.key) = (ops.cookie.clone(), ops.key.clone());
+    at_master.cookie.clone_from(&ops.cookie);
+    at_master.key.clone_from(&ops.key);
     for thief in [stranger, without_key, without_cookie, at_master] {
         assert_eq!(thief.curl(SESSION, &[]).status, 401);
     }
@@ -79,13 +80,14 @@ fn proxy_admits_one_browser_and_survives_its_master() {
 
     let socket = ops.socket();
     cluster.masters.signal_and_wait(leader, Signal::SIGKILL).unwrap();
-    socket.for_each(drop);
+    // Read until the socket closes.
+    for _message in socket {}
     wait("a new leader", || (ops.curl(SESSION, &[]).status == 200).then_some(()));
     let mut socket = ops.socket();
     assert_eq!(socket.call("search", &json!({ "text": "x" }))["type"], "data");
 
     assert_eq!(ops.curl(SESSION, &["-XDELETE"]).status, 204);
-    socket.for_each(drop);
+    for _message in socket {}
     assert_eq!(ops.curl(SESSION, &[]).status, 401);
     let (tab, login) = proxy.next_link();
     let _open = tab.log_in_at(&login, &[]).socket();

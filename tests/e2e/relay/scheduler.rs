@@ -103,12 +103,15 @@ fn store_leader(master: &str, headers: &[(&str, &str)], address: &str) {
 fn serve_once(victim: &TcpListener) -> Vec<String> {
     let (stream, _) = victim.accept().expect("the master should connect");
     let lines = BufReader::new(&stream).lines().map_while(Result::ok);
-    let answer = |_: &String| {
+
+    let mut requests = Vec::new();
+    for line in lines.filter(|line| line.ends_with("HTTP/1.1")) {
         (&stream)
             .write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
             .expect("the write should succeed");
-    };
-    lines.filter(|line| line.ends_with("HTTP/1.1")).inspect(answer).collect()
+        requests.push(line);
+    }
+    requests
 }
 
 #[test]

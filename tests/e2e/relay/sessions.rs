@@ -129,7 +129,8 @@ fn logins_logouts_and_used_links_survive_frozen_leader() {
     assert_eq!(kept.call("search", &json!({ "text": "x" }))["type"], "data");
 
     cluster.masters.signal(leader, Signal::SIGSTOP).expect("the leader should freeze");
-    kept.for_each(drop);
+    // Read until the socket closes.
+    for _message in kept {}
     ops.wait_for_leader();
     assert_eq!(ops.curl(SESSION, &[]).json()["principal"], "ops");
     assert_eq!((status(&bob), guest.curl(SESSION, &with_ticket).status), (401, 401));

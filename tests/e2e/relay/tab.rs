@@ -60,8 +60,9 @@ impl Tab {
         let secure = if self.ca.is_some() { "; Secure" } else { "" };
         let expected = format!("; HttpOnly; SameSite=Strict{secure}");
         assert!(attributes.ends_with(&expected), "{attributes}");
-        (self.cookie, self.key) =
-            (cookie.to_owned(), reply.json()["key"].as_str().map(str::to_owned));
+
+        self.cookie = cookie.to_owned();
+        self.key = reply.json()["key"].as_str().map(str::to_owned);
         self
     }
 
@@ -125,7 +126,9 @@ impl Tab {
             .spawn()
             .map(Transport)
             .expect("the transport should start");
-        let (Tab { address, cookie, .. }, path) = (self, self.with_key("/ui/api/socket"));
+
+        let Tab { address, cookie, .. } = self;
+        let path = self.with_key("/ui/api/socket");
         let url = format!("ws://{address}{path}").parse().expect("the URL should be valid");
         let request = ClientRequestBuilder::new(url)
             .with_header("Origin", origin)

@@ -63,14 +63,17 @@ fn restarts_under_load_keep_download_web_socket_and_tcp_connection() -> Result<(
         let first = machine.pid("router").context("no router")?;
 
         let is_done = AtomicBool::new(false);
-        let restart = |_| {
-            machine.restart_daemon("router", Signal::SIGTERM)?;
-            wait_for_admin("/metrics/prometheus", r#"requests_total{route=":10001"}"#).map(drop)
+        let restart_three_times = || -> Result<()> {
+            for _ in 0..3 {
+                machine.restart_daemon("router", Signal::SIGTERM)?;
+                wait_for_admin("/metrics/prometheus", r#"requests_total{route=":10001"}"#)?;
+            }
+            Ok(())
         };
         thread::scope(|scope| {
             let kept = scope.spawn(|| use_kept_connection(fixture, &is_done));
             let new = scope.spawn(|| use_new_connections(fixture, &is_done));
-            let restarted = (0..3).try_for_each(restart);
+            let restarted = restart_three_times();
             is_done.store(true, Ordering::Relaxed);
             new.join().unwrap()?;
             assert!(kept.join().unwrap()? > 0);

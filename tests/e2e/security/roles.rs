@@ -116,7 +116,8 @@ fn developers_cannot_see_enter_or_stop_tasks_of_other_roles() -> Result<()> {
     shell(&ann, "run --detach --cpus 0.1 --name checkout-trial", SCRIPT)?;
     shell(&ann, "app create checkout --wait", SCRIPT)?;
     run(&bob, "app create ledger --wait -- sleep 1000")?;
-    let (tasks, [_, ledger]) = (running(&ann, 2)?, running(&bob, 1)?.remove(0));
+    let tasks = running(&ann, 2)?;
+    let [_, ledger] = running(&bob, 1)?.remove(0);
     running(&viewer, 3)?;
 
     let master = cluster.first.master_address();

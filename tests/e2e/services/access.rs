@@ -10,7 +10,8 @@ use tempfile::NamedTempFile;
 /// `ann` may manage two services, but has the role of only one.
 fn acls() -> Value {
     let ann = |kind: &str, objects: &[&str]| json!([{ "principals": { "values": ["ann"] }, kind: { "values": objects } }]);
-    let (services, roles) = (ann("services", &["shop", "zk"]), ann("roles", &["services/shop"]));
+    let services = ann("services", &["shop", "zk"]);
+    let roles = ann("roles", &["services/shop"]);
     json!({
         "permissive": false,
         "administrators": { "values": ["ops"] },
@@ -48,8 +49,10 @@ fn passwords_force_and_own_packages_need_their_own_permissions() -> Result<()> {
             "--user",
             &format!("{caller}:secret"),
         ]);
-        curl.args((!body.is_null()).then(|| format!("-d{body}")))
-            .arg(format!("http://{address}{path}"));
+        if !body.is_null() {
+            curl.arg(format!("-d{body}"));
+        }
+        curl.arg(format!("http://{address}{path}"));
         Reply::parse(&String::from_utf8(output(&mut curl)?.stdout)?)
     };
 

@@ -32,7 +32,10 @@ impl Shop {
     pub(super) fn open() -> Result<Self> {
         let images = Images::publish()?;
         let mut machines = Machines::join(JoinedCluster::init(&[])?)?;
-        machines.agents.iter().try_for_each(|agent| images.registry.serve_to(agent))?;
+        for agent in &machines.agents {
+            images.registry.serve_to(agent)?;
+        }
+
         let site = HttpsSite::generate(HOST)?;
         machines.laptop.run_with_input(&words("secret set web/certificate"), site.pem())?;
         export_variables(&mut machines.laptop, &images);

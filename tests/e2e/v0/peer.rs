@@ -26,7 +26,9 @@ impl Peer {
     pub(super) fn connect(receiver: &str, address: &str) -> Result<Peer> {
         let listener = TcpListener::bind("127.0.0.1:0")?;
         let upid = format!("driver(1)@{}", listener.local_addr()?);
-        let ((opened, links), (received, messages)) = (channel(), channel());
+
+        let (opened, links) = channel();
+        let (received, messages) = channel();
         let daemon = format!("{receiver}@{address}");
         std::thread::spawn(move || -> Result<()> {
             loop {
@@ -54,7 +56,8 @@ impl Peer {
 
     /// Sends the message `mesos.NAME` with these encoded fields. Never reads the response.
     pub(super) fn send(&mut self, name: &str, fields: &[Vec<u8>]) -> Result<()> {
-        let (Peer { upid, receiver, .. }, body) = (&self, fields.concat());
+        let Peer { upid, receiver, .. } = &self;
+        let body = fields.concat();
         let head = format!(
             "POST /{receiver}/mesos.{name} HTTP/1.1\r\nLibprocess-From: {upid}\r\nHost: \r\n\
              Transfer-Encoding: chunked\r\n\r\n{:x}\r\n",
@@ -77,7 +80,9 @@ impl Peer {
     }
 
     pub(super) fn close_links(&self) {
-        self.links.try_iter().for_each(|link| drop(link.shutdown(Shutdown::Both)));
+        for link in self.links.try_iter() {
+            link.shutdown(Shutdown::Both).ok();
+        }
     }
 }
 

@@ -48,7 +48,8 @@ impl Playwright {
 
     #[track_caller]
     pub(super) fn expect_success(mut self) {
-        self.lines().for_each(drop);
+        // Reading a line prints it.
+        for _line in self.lines() {}
         let status = end_of(&mut self.child).expect("Playwright should exit");
         assert!(status.success(), "the browser test failed; see its output above");
     }

@@ -13,9 +13,11 @@ pub(crate) fn definitions(data: &[u8]) {
     for app in parser.apply(body.clone(), ApplyMode::Replace).unwrap_or_default().apps {
         let host_ports = (31_000..).take(app.demand().ports.len()).collect();
         let launch = Launch { host_ports, ..Launch::default() };
-        match app.is_pod() {
-            true => drop((app.task_group(&launch, str::to_owned), app.to_pod_json(true))),
-            false => drop(app.task_info(&launch)),
+        if app.is_pod() {
+            let _ = app.task_group(&launch, str::to_owned);
+            let _ = app.to_pod_json(true);
+        } else {
+            let _ = app.task_info(&launch);
         }
         let stored = serde_json::from_value::<App>(json!(app)).ok();
         assert_eq!(stored.as_ref(), Some(&app));

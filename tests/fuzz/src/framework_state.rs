@@ -22,7 +22,9 @@ pub(crate) fn calls(data: &[u8]) {
         while let Some(effect) = leader.poll_effect() {
             assert!(result.as_ref().is_ok_and(|done| !done.fenced && done.conflict.is_none()));
             if let Effect::Persist(put) = effect {
-                put.records.iter().for_each(|record| follower.apply(record));
+                for record in &put.records {
+                    follower.apply(record);
+                }
             }
         }
     }

@@ -139,9 +139,13 @@ impl Agent {
         assert!(call.encoded_len() <= ACCEPT_BYTES_MAX);
         for operation in call.accept.into_iter().flat_map(|accept| accept.operations) {
             if let Some(launch) = &operation.launch {
-                launch.task_infos.iter().for_each(|task| self.run(task));
+                for task in &launch.task_infos {
+                    self.run(task);
+                }
             } else if let Some(group) = &operation.launch_group {
-                group.task_group.tasks.iter().for_each(|task| self.run(task));
+                for task in &group.task_group.tasks {
+                    self.run(task);
+                }
             } else {
                 self.apply(operation);
             }

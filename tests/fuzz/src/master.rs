@@ -29,7 +29,9 @@ pub(super) fn records(data: &[u8]) {
     let mut registry = Registry::default();
     for (_, piece) in pieces(data).take(PIECES_MAX) {
         let Ok(batch) = CommandBatch::decode(piece) else { continue };
-        batch.commands.iter().for_each(|command| registry.apply(command));
+        for command in &batch.commands {
+            registry.apply(command);
+        }
     }
     let mut master = master(&registry);
     drain(&mut master, &mut registry);

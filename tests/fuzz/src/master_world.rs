@@ -293,7 +293,8 @@ impl World {
             }
             _ => {
                 let task = format!("t{}", tape.below(6)).into();
-                let framework = framework.filter(|_| tape.byte().is_multiple_of(2));
+                let names_framework = framework.is_some() && tape.byte().is_multiple_of(2);
+                let framework = if names_framework { framework } else { None };
                 Input::KillTask { request, principal: None, framework, task, policy: None }
             }
         };
@@ -330,7 +331,9 @@ impl World {
             framework.stream = None;
             framework.offers.clear();
         }
-        self.agents.iter_mut().for_each(|agent| agent.link = None);
+        for agent in &mut self.agents {
+            agent.link = None;
+        }
         self.settle();
     }
 

@@ -65,7 +65,9 @@ pub fn mutate(input: &mut Vec<u8>, others: &[Vec<u8>], rng: &mut Rng) {
                 let inserted = rng.bytes(length);
                 input.splice(start..start, inserted);
             }
-            3 if start < end => drop(input.drain(start..end)),
+            3 if start < end => {
+                input.drain(start..end);
+            }
             4 if start < end => {
                 let copy = input[start..end].to_vec();
                 let times = if rng.below(20) == 0 { 1000 } else { 1 + rng.below(3) };

@@ -45,7 +45,11 @@ impl<'a> Tape<'a> {
 
     fn number(&mut self) -> u64 {
         let bytes = self.below(9);
-        (0..bytes).fold(0, |number, _| number << 8 | u64::from(self.byte()))
+        let mut number = 0;
+        for _ in 0..bytes {
+            number = number << 8 | u64::from(self.byte());
+        }
+        number
     }
 }
 
@@ -75,7 +79,9 @@ static DESCRIPTORS: LazyLock<Descriptors> = LazyLock::new(|| {
     let mut descriptors = Descriptors { messages: BTreeMap::new(), enums: BTreeMap::new() };
     for file in set.expect("the descriptors should decode").file {
         let scope = format!(".{}", file.package());
-        file.message_type.iter().for_each(|message| descriptors.add(message, &scope));
+        for message in &file.message_type {
+            descriptors.add(message, &scope);
+        }
         for value in file.enum_type {
             descriptors.enums.insert(format!("{scope}.{}", value.name()), value);
         }
@@ -86,7 +92,9 @@ static DESCRIPTORS: LazyLock<Descriptors> = LazyLock::new(|| {
 impl Descriptors {
     fn add(&mut self, message: &DescriptorProto, scope: &str) {
         let name = format!("{scope}.{}", message.name());
-        message.nested_type.iter().for_each(|nested| self.add(nested, &name));
+        for nested in &message.nested_type {
+            self.add(nested, &name);
+        }
         for value in &message.enum_type {
             self.enums.insert(format!("{name}.{}", value.name()), value.clone());
         }

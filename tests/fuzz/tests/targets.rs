@@ -61,7 +61,8 @@ fn run_all(seed: u64, count: usize, time: Duration) {
     static ALONE: Mutex<()> = Mutex::new(());
     let _alone = ALONE.lock();
     // Run all targets, so that one run reports all failures.
-    let failed = Vec::from_iter(TARGETS.iter().filter_map(|target| {
+    let mut failed = Vec::new();
+    for target in TARGETS {
         println!("{}", target.name);
         let corpus = (target.seeds)();
         let mut rng = Rng::new(seed);
@@ -69,8 +70,9 @@ fn run_all(seed: u64, count: usize, time: Duration) {
         let rounds = (0..count).take_while(|_| start.elapsed() < time);
         let mut inputs =
             corpus.iter().cloned().chain(rounds.map(|_| mutated_input(&corpus, &mut rng)));
-        inputs.find_map(|input| run(target, &input).err())
-    }));
+        failed.extend(inputs.find_map(|input| run(target, &input).err()));
+    }
+
     assert!(failed.is_empty(), "{}", failed.join("\n"));
 }
 

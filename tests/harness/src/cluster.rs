@@ -447,21 +447,15 @@ impl Cluster {
             Some(program) => program.clone(),
             None => binary("mezzo")?,
         };
-        let mut command = match self.options.boot_id.as_ref().filter(|_| daemon == "agent") {
-            None => Command::new(&program),
-            Some(boot_id) => {
-                let mut command = Command::new("unshare");
-                command.args([
-                    "--mount",
-                    "--propagation",
-                    "private",
-                    "sh",
-                    "-euc",
-                    OVERRIDE_BOOT_ID,
-                ]);
-                command.arg("sh").arg(boot_id).arg(&program);
-                command
-            }
+        let mut command = if daemon == "agent"
+            && let Some(boot_id) = &self.options.boot_id
+        {
+            let mut command = Command::new("unshare");
+            command.args(["--mount", "--propagation", "private", "sh", "-euc", OVERRIDE_BOOT_ID]);
+            command.arg("sh").arg(boot_id).arg(&program);
+            command
+        } else {
+            Command::new(&program)
         };
         if let Some(umask) = self.options.umask {
             let inner = std::mem::replace(&mut command, Command::new("sh"));

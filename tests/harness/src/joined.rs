@@ -47,7 +47,10 @@ impl JoinedCluster {
     ) -> Result<Self> {
         let network = Arc::new(Network::new(MACHINES_MAX)?);
         let mut first = Machine::new(network.clone(), 0, program.to_owned())?;
-        environment.iter().for_each(|(name, value)| first.set_variable(name, value));
+        for (name, value) in environment {
+            first.set_variable(name, value);
+        }
+
         let instructions = first.start(&[&["cluster", "init"], flags].concat())?;
         Ok(Self { first, instructions, network, machine_count: 1 })
     }

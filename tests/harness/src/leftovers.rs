@@ -105,7 +105,7 @@ impl Leftovers {
         let count = |layout: std::fs::DirEntry| {
             let mut entries = 0;
             let map = BpfMap::open(&layout.path().join("COUNTERS")).ok()?;
-            map.for_each(|_, _| entries += 1).ok()?;
+            map.visit_entries(|_, _| entries += 1).ok()?;
             Some(entries)
         };
         layouts.filter_map(count).sum()

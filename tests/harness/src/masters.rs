@@ -66,7 +66,9 @@ impl Masters {
 
     /// Starts all masters as the initial cluster and waits for a leader.
     pub fn start_founders(&mut self) -> Result<()> {
-        (0..self.addresses.len()).try_for_each(|index| self.start_founder(index))?;
+        for index in 0..self.addresses.len() {
+            self.start_founder(index)?;
+        }
         self.leader().map(drop)
     }
 

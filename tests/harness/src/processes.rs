@@ -94,13 +94,15 @@ impl Cluster {
 
     /// Kills the launcher with SIGKILL. Returns false if it was not running.
     pub fn kill_launcher(&self) -> Result<bool> {
-        self.launcher().map_or(Ok(false), kill_process)
+        let Some(pid) = self.launcher() else { return Ok(false) };
+        kill_process(pid)
     }
 
     /// Kills the zygote, which forks the containers, with SIGKILL. Returns false if it was not
     /// running.
     pub fn kill_zygote(&self) -> Result<bool> {
-        self.launcher_processes("mezzo-zygote").next().map_or(Ok(false), kill_process)
+        let Some(pid) = self.launcher_processes("mezzo-zygote").next() else { return Ok(false) };
+        kill_process(pid)
     }
 
     /// Returns the init processes of all containers.
@@ -139,9 +141,9 @@ impl Cluster {
         let exits = exits.into_iter().flatten().flatten();
         leaks.extend(exits.map(|entry| format!("exit file {}", entry.path().display())));
         let ebpf_entries = self.leftovers.ebpf_container_count();
-        leaks.extend(
-            (ebpf_entries > 0).then(|| format!("{ebpf_entries} entries in the eBPF counter map")),
-        );
+        if ebpf_entries > 0 {
+            leaks.push(format!("{ebpf_entries} entries in the eBPF counter map"));
+        }
         leaks
     }
 

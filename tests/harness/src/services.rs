@@ -48,7 +48,7 @@ impl ServiceCluster {
     /// Starts all daemons, and waits until the agents have registered.
     pub fn start(options: ServiceOptions) -> Result<Self> {
         let network =
-            options.separate_hosts.then(|| Network::new(options.agents + 1)).transpose()?;
+            if options.separate_hosts { Some(Network::new(options.agents + 1)?) } else { None };
         let ip = |host| network.as_ref().map_or([127, 0, 0, 1].into(), |_| Network::address(host));
         let listen = |host| vec![format!("--ip={}", ip(host)), "--insecure".to_owned()];
         let files = Mirror::download(&options.packages)?;

@@ -167,14 +167,18 @@ impl Site {
         }
         let agents = Vec::from_iter(self.agents.iter().map(Ipv4Addr::to_string)).join(", ");
         let from_agents = format!("ip saddr {{ {agents} }} tcp dport 5050");
-        self.masters
-            .iter()
-            .try_for_each(|master| self.machine(*master).drop_incoming(&[&from_agents]))
+        for master in &self.masters {
+            self.machine(*master).drop_incoming(&[&from_agents])?;
+        }
+        Ok(())
     }
 
     /// Calls [`Machine::drop_incoming`] for all masters and agents. Without `matches`, all packets
     /// arrive again.
     pub fn drop_incoming(&self, matches: &[&str]) -> Result<()> {
-        self.machines.values().try_for_each(|machine| machine.drop_incoming(matches))
+        for machine in self.machines.values() {
+            machine.drop_incoming(matches)?;
+        }
+        Ok(())
     }
 }

@@ -78,7 +78,10 @@ impl<K: Ord + Debug, V: Ord + Clone + Debug> History<K, V> {
     /// # Errors
     /// Returns the first violation found.
     pub fn check(&self) -> Result<(), Violation> {
-        self.registers.iter().try_for_each(|(key, operations)| self.check_register(key, operations))
+        for (key, operations) in &self.registers {
+            self.check_register(key, operations)?;
+        }
+        Ok(())
     }
 
     fn check_register(&self, key: &K, operations: &[Operation<V>]) -> Result<(), Violation> {
@@ -218,7 +221,7 @@ mod tests {
                     0..3 => (Read(value), invoked, end),
                     kind => {
                         written += 1;
-                        (Write(written), invoked, end.filter(|_| kind < 5))
+                        (Write(written), invoked, if kind < 5 { end } else { None })
                     }
                 });
             }

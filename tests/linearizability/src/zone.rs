@@ -33,10 +33,12 @@ impl<'a, V> Zone<'a, V> {
     /// Adds a read of the value.
     pub fn add(&mut self, read: &'a Operation<V>, invoked: u64, returned: u64) {
         if returned < self.earliest_end {
-            (self.earliest_end, self.first_to_end) = (returned, read);
+            self.earliest_end = returned;
+            self.first_to_end = read;
         }
         if invoked > self.latest_begin {
-            (self.latest_begin, self.last_to_begin) = (invoked, read);
+            self.latest_begin = invoked;
+            self.last_to_begin = read;
         }
     }
 

@@ -100,9 +100,11 @@ fn replay_journal(entries: &[Entry]) -> (BTreeMap<String, OpenTask>, u64) {
                     .insert(task.clone(), OpenTask { agent: agent.clone(), is_running: false });
                 next_number = next_number.max(task::number(task).map_or(0, |number| number + 1));
             }
-            Entry::Refused { task, .. } => drop(open_tasks.remove(task)),
+            Entry::Refused { task, .. } => {
+                open_tasks.remove(task);
+            }
             Entry::Update(update) if is_last_update(update) => {
-                drop(open_tasks.remove(&update.task))
+                open_tasks.remove(&update.task);
             }
             Entry::Update(update) if update.state == "TASK_RUNNING" => {
                 if let Some(task) = open_tasks.get_mut(&update.task) {
@@ -178,10 +180,12 @@ impl LoadScheduler {
             self.open_tasks.remove(&update.task);
         } else if update.state == "TASK_RUNNING"
             && let Some(task) = self.open_tasks.get_mut(&update.task)
-            && !std::mem::replace(&mut task.is_running, true)
-            && self.kind(&update.task) == Some(Kind::IsKilled)
+            && !task.is_running
         {
-            self.kill(&update.task).await?;
+            task.is_running = true;
+            if self.kind(&update.task) == Some(Kind::IsKilled) {
+                self.kill(&update.task).await?;
+            }
         }
         Ok(())
     }

@@ -77,8 +77,12 @@ impl Verdict {
 
     pub fn apply(&mut self, entry: Entry) {
         match entry {
-            Entry::Subscribed { framework } => drop(self.frameworks.insert(framework)),
-            Entry::Launching { task, .. } => drop(self.tasks.entry(task).or_default()),
+            Entry::Subscribed { framework } => {
+                self.frameworks.insert(framework);
+            }
+            Entry::Launching { task, .. } => {
+                self.tasks.entry(task).or_default();
+            }
             Entry::Accepted { task } => self.tasks.entry(task).or_default().accepted = true,
             Entry::Refused { task, .. } => self.tasks.entry(task).or_default().refused = true,
             Entry::Killing { task } => self.tasks.entry(task).or_default().killing = true,
@@ -163,12 +167,15 @@ impl Verdict {
                 });
             let repeated_run =
                 (start_count > 1).then(|| format!("the task ran {start_count} times"));
-            violations.extend(history_violation.into_iter().chain(repeated_run).map(|violation| {
+
+            for violation in history_violation.into_iter().chain(repeated_run) {
                 let updates: String =
                     history.updates.iter().map(|update| format!("\n      {update:?}")).collect();
                 let accepted = if history.accepted { ", accepted" } else { "" };
-                format!("{id} {kind:?} (began {start_count} times{accepted}): {violation}{updates}")
-            }));
+                violations.push(format!(
+                    "{id} {kind:?} (began {start_count} times{accepted}): {violation}{updates}"
+                ));
+            }
         }
         for id in
             evidence.started_before_journal_read.iter().filter(|id| !self.tasks.contains_key(*id))
@@ -318,9 +325,10 @@ impl History {
                 final_update.state
             ));
         }
-        (!is_expected && !ended_by_init_kill && !launch_failed).then(|| {
-            format!("{} is not the expected outcome for this kind of task", final_update.state)
-        })
+        if is_expected || ended_by_init_kill || launch_failed {
+            return None;
+        }
+        Some(format!("{} is not the expected outcome for this kind of task", final_update.state))
     }
 }
 

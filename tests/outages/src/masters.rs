@@ -57,7 +57,9 @@ impl Masters {
         };
         let members = (0..MASTERS).map(member).collect::<Result<_>>()?;
         let mut masters = Masters { members, network, directory: directory.to_owned() };
-        (0..MASTERS).try_for_each(|number| masters.respawn(number))?;
+        for number in 0..MASTERS {
+            masters.respawn(number)?;
+        }
         Ok(masters)
     }
 

@@ -273,14 +273,19 @@ impl Testbed {
     fn check_same_registries(&mut self) -> Result<()> {
         let mut difference = None;
         for _ in 0..COMPARISONS {
-            (0..MASTERS).try_for_each(|number| self.masters.kill(number))?;
+            for number in 0..MASTERS {
+                self.masters.kill(number)?;
+            }
             let read = |number| Registry::read(&self.masters.store(number));
             let registries = (0..MASTERS).map(read).collect::<Result<Vec<_>>>()?;
             difference = registries[1..].iter().find_map(|other| registries[0].difference(other));
             if difference.is_none() {
                 return Ok(());
             }
-            (0..MASTERS).try_for_each(|number| self.masters.respawn(number))?;
+
+            for number in 0..MASTERS {
+                self.masters.respawn(number)?;
+            }
             self.wait_for_leader()?;
         }
         bail!("the masters' registries differ: {}", difference.unwrap_or_default())

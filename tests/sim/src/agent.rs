@@ -123,7 +123,10 @@ impl World {
         let seed = [agent.rng.draw(), agent.rng.draw()];
         let mut core = match Core::recover(now, config, checkpoint, &observed, seed) {
             Ok(core) => core,
-            Err(error) => return self.monitor.fail("recovery", error.to_string()),
+            Err(error) => {
+                self.monitor.fail("recovery", error.to_string());
+                return;
+            }
         };
         if self.agents[number].disk_full {
             core.handle(now, agent_disk_space(true));
@@ -202,10 +205,8 @@ impl World {
     pub(crate) fn dial(&mut self, number: usize, starts: u64) {
         let now_ns = self.now_ns;
         let agent = &mut self.agents[number];
-        let Some(process) = agent.process.as_ref().filter(|_| agent.starts == starts) else {
-            return;
-        };
-        if process.link.is_some() {
+        let Some(process) = &agent.process else { return };
+        if agent.starts != starts || process.link.is_some() {
             return;
         }
         // Sometimes connect to a deposed leader, because a real agent may be given an outdated
@@ -216,7 +217,14 @@ impl World {
             _ => self.leader,
         };
         let reachable = agent.unreachable_until <= now_ns;
-        let Some(master) = master.filter(|_| reachable) else { return self.dial_later(number) };
+        let master = match master {
+            Some(master) if reachable => master,
+            _ => {
+                self.dial_later(number);
+                return;
+            }
+        };
+
         let conn = self.network.open(Client::Agent(number), master);
         self.note(format_args!("agent {number} dials master {master}: link {conn}"));
         let Some(mut process) = self.agents[number].process.take() else { return };
@@ -320,7 +328,8 @@ impl World {
                 self.note(format_args!("agent {number} cannot write to its disk"));
                 self.agents[number].process = Some(process);
                 self.kill_agent(number);
-                return self.start_agent_later(number, 500 * MS);
+                self.start_agent_later(number, 500 * MS);
+                return;
             }
             for change in &batch {
                 self.monitor.observe(&Fact::Recorded { agent: number, change });
@@ -501,8 +510,12 @@ impl World {
         match container.command {
             Command::Requested => container.got_early_sigterm = true,
             Command::Running if exits_on_sigterm => {
-                let (agent, boot, container) = (number, agent.boots, id.clone());
-                let end_event = SimEvent::CommandEnds { agent, boot, container, status: 15 };
+                let end_event = SimEvent::CommandEnds {
+                    agent: number,
+                    boot: agent.boots,
+                    container: id.clone(),
+                    status: 15,
+                };
                 self.queue.push(self.now_ns + delay, end_event);
             }
             _ => {}
@@ -552,13 +565,11 @@ impl World {
         let Some(pid) = agent.host.start(id) else { return };
         let Some(container) = agent.host.containers.get(id) else { return };
         let resources = container.resources.clone();
-        let key = &container.key;
-        let assigned = &resources;
         self.monitor.observe(&Fact::CommandStarted {
             agent: number,
             container: id,
-            key,
-            resources: assigned,
+            key: &container.key,
+            resources: &resources,
         });
         let task = container.key.1.clone();
         let behaviour = container.behaviour;

@@ -155,7 +155,8 @@ fn settle(
         let mut result = Ok(());
         if let Some(evictions) = &mut evictions {
             if let Err(failure) = evictions.observe_next_event(world) {
-                return world.monitor.fail(failure.name, failure.detail);
+                world.monitor.fail(failure.name, failure.detail);
+                return;
             }
             result = evictions.check_used();
         }
@@ -165,7 +166,8 @@ fn settle(
         }
         match result {
             Err(failure) if world.now_ns >= deadline_ns => {
-                return world.monitor.fail(failure.name, failure.detail);
+                world.monitor.fail(failure.name, failure.detail);
+                return;
             }
             Err(_) => quiet_since_ns = world.now_ns,
             Ok(()) if world.now_ns - quiet_since_ns >= quiet_ns => break,

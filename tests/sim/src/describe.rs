@@ -21,10 +21,11 @@ pub(crate) fn status(status: &v1::TaskStatus) -> String {
 }
 
 pub(crate) fn short_uuid(uuid: &[u8]) -> String {
-    uuid.iter().take(3).fold(String::new(), |mut text, byte| {
+    let mut text = String::new();
+    for byte in uuid.iter().take(3) {
         let _ = write!(text, "{byte:02x}");
-        text
-    })
+    }
+    text
 }
 
 pub(crate) fn to_master(message: &ToMaster) -> String {

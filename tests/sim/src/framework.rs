@@ -169,12 +169,21 @@ impl Framework {
     }
 
     fn info(&self) -> v1::FrameworkInfo {
-        let partition_aware = self.partition_aware.then_some(Capability::PartitionAware);
-        let capabilities = [
+        let mut capabilities = vec![
             Capability::MultiRole,
             Capability::ReservationRefinement,
             Capability::TaskKillingState,
         ];
+        if self.partition_aware {
+            capabilities.push(Capability::PartitionAware);
+        }
+        if self.strategy == Strategy::Borrow {
+            capabilities.push(Capability::RevocableResources);
+        }
+        if self.profile != Profile::Slow {
+            capabilities.push(Capability::OptimisticOffers);
+        }
+
         v1::FrameworkInfo {
             user: "nobody".to_owned(),
             name: format!("{:?}", self.profile),
@@ -184,11 +193,6 @@ impl Framework {
             offer_filters: self.offer_filters(),
             capabilities: capabilities
                 .into_iter()
-                .chain(partition_aware)
-                .chain(
-                    (self.strategy == Strategy::Borrow).then_some(Capability::RevocableResources),
-                )
-                .chain((self.profile != Profile::Slow).then_some(Capability::OptimisticOffers))
                 .map(|kind| v1::framework_info::Capability { r#type: Some(kind as i32) })
                 .collect(),
             ..v1::FrameworkInfo::default()
@@ -236,8 +240,12 @@ impl World {
         if framework.stream.is_some() || framework.gone {
             return;
         }
-        let Some(master) = self.leader.filter(|_| framework.unreachable_until <= now_ns) else {
-            return self.act_later(number, 300 * MS, FrameworkAction::Subscribe);
+        let master = match self.leader {
+            Some(master) if framework.unreachable_until <= now_ns => master,
+            _ => {
+                self.act_later(number, 300 * MS, FrameworkAction::Subscribe);
+                return;
+            }
         };
         let info = framework.info();
         let call = Call {

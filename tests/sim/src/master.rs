@@ -61,10 +61,13 @@ pub(crate) fn config(rng: &mut Rng) -> Config {
     config.agent_ping_timeout = Duration::from_millis(rng.between(500, 5_000));
     config.max_agent_ping_timeouts = rng.between(1, 4) as u32;
     config.agent_reregister_timeout = Duration::from_millis(rng.between(2_000, 60_000));
-    config.agent_removal_rate_limit = rng.chance(40).then(|| RateLimit {
-        permits: rng.between(1, 3) as u32,
-        per: Duration::from_millis(rng.between(1_000, 20_000)),
-    });
+    config.agent_removal_rate_limit = if rng.chance(40) {
+        let permits = rng.between(1, 3) as u32;
+        let per = Duration::from_millis(rng.between(1_000, 20_000));
+        Some(RateLimit { permits, per })
+    } else {
+        None
+    };
     config.registry_gc_interval = Duration::from_millis(rng.between(2_000, 60_000));
     config
 }

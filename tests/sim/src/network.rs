@@ -130,7 +130,8 @@ impl Network {
         if conn.open == [false; 2] {
             self.conns.remove(&id);
         }
-        at.filter(|_| open && !cut)
+
+        if open && !cut { at } else { None }
     }
 
     /// Drops all messages to `to` from now on.

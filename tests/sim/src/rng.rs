@@ -58,14 +58,18 @@ impl Rng {
     /// zero.
     pub fn weighted(&mut self, weights: &[u64]) -> Option<usize> {
         let sum = weights.iter().sum::<u64>();
-        let mut remaining = (sum > 0).then(|| self.below(sum))?;
-        weights.iter().position(|weight| match remaining.checked_sub(*weight) {
-            Some(rest) => {
-                remaining = rest;
-                false
+        if sum == 0 {
+            return None;
+        }
+
+        let mut remaining = self.below(sum);
+        for (index, &weight) in weights.iter().enumerate() {
+            if remaining < weight {
+                return Some(index);
             }
-            None => true,
-        })
+            remaining -= weight;
+        }
+        None
     }
 }
 

@@ -102,7 +102,9 @@ pub(crate) struct Store {
 impl Store {
     /// Writes a batch without flushing it, and returns the batch's number.
     pub(crate) fn write(&mut self, batch: Vec<Change>) -> u64 {
-        batch.iter().for_each(|change| self.written.apply(change));
+        for change in &batch {
+            self.written.apply(change);
+        }
         self.pending.push_back(batch);
         self.count += 1;
         self.count
@@ -116,7 +118,9 @@ impl Store {
     pub(crate) fn flush(&mut self, number: u64) {
         while self.count - (self.pending.len() as u64) < number {
             let Some(batch) = self.pending.pop_front() else { return };
-            batch.iter().for_each(|change| self.flushed.apply(change));
+            for change in &batch {
+                self.flushed.apply(change);
+            }
         }
     }
 

@@ -26,7 +26,10 @@ pub fn run(cluster: &mut Cluster) -> Result<String> {
         );
         Ok((String::from_utf8_lossy(&output.stdout).into_owned(), start.elapsed().as_secs_f64()))
     };
-    let ((stdout, first_run_s), (_, second_run_s)) = (run()?, run()?);
+
+    let (stdout, first_run_s) = run()?;
+    let (_, second_run_s) = run()?;
+
     let host_id = stdout.strip_prefix("hello root 0 ").and_then(|rest| rest.split(' ').next());
     let host_id =
         host_id.filter(|id| *id != "0").with_context(|| format!("unexpected output: {stdout}"))?;

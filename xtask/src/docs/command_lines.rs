@@ -34,12 +34,14 @@ pub fn check(reference: &str, pages: &[&Path]) -> Result<()> {
 /// substitution or a stage of a pipeline. The arguments end before a comment or the command of a
 /// task.
 fn find(text: &str) -> Vec<Vec<&str>> {
-    let commands = text.split(['\n', '`', '(', ')', '|']).filter_map(|piece| {
+    let mut commands = Vec::new();
+    for piece in text.split(['\n', '`', '(', ')', '|']) {
         let mut words = piece.split_whitespace().skip_while(|word| matches!(*word, "$" | "sudo"));
-        (words.next()? == "mezzo")
-            .then(|| Vec::from_iter(words.take_while(|word| !matches!(*word, "--" | "#"))))
-    });
-    commands.collect()
+        if words.next() == Some("mezzo") {
+            commands.push(Vec::from_iter(words.take_while(|word| !matches!(*word, "--" | "#"))));
+        }
+    }
+    commands
 }
 
 fn check_arguments(reference: &str, arguments: &[&str]) -> Result<()> {
@@ -52,14 +54,16 @@ fn check_arguments(reference: &str, arguments: &[&str]) -> Result<()> {
         let subcommand = format!("{command} {word}");
         if word.starts_with('-') && word != "-" {
             let flag = word.split_once('=').map_or(word, |(flag, _)| flag);
-            let is_known = match flag.starts_with("--") {
-                true => has_flag(help, flag),
+            let is_known = if flag.starts_with("--") {
+                has_flag(help, flag)
+            } else {
                 // Short flags can be combined, as in `-it`.
-                false => flag.chars().skip(1).all(|short| has_flag(help, &format!("-{short}"))),
+                flag.chars().skip(1).all(|short| has_flag(help, &format!("-{short}")))
             };
             ensure!(is_known, "`{command}` has no flag `{flag}`");
         } else if let Some(found) = help_of(reference, &subcommand) {
-            (command, help) = (subcommand, found);
+            command = subcommand;
+            help = found;
         } else if !may_be_value && word.starts_with(|c: char| c.is_ascii_lowercase()) {
             ensure!(subcommands(help).is_empty(), "`{command}` has no subcommand `{word}`");
         }

@@ -74,8 +74,10 @@ fn on_dev_cluster(binaries: &Path, commands: &[String], variables: &[(&str, &Pat
     let _cluster =
         Cluster::dev(binaries, &Step { command: "mezzo dev", expected: "ready …" }, variables)?;
     let should_run = |command: &&String| !SKIPPED.iter().any(|prefix| command.starts_with(prefix));
-    let mut commands = commands.iter().filter(should_run);
-    commands.try_for_each(|command| Step { command, expected: "" }.run(binaries, ""))
+    for command in commands.iter().filter(should_run) {
+        Step { command, expected: "" }.run(binaries, "")?;
+    }
+    Ok(())
 }
 
 /// Starts the cluster with the script in `lines`, whose first line sets `MEZZO_MASTER`, and runs a
@@ -92,13 +94,14 @@ fn three_masters(binaries: &Path, lines: &[String]) -> Result<()> {
         bash
     })?;
     let export = format!("{}\n", lines[0]);
-    [
+    for step in [
         Step { command: "mezzo masters | grep -cE 'leading|following'", expected: "3" },
         Step { command: "mezzo agents", expected: "… active …" },
         Step { command: "mezzo run --user nobody -- hostname", expected: "" },
-    ]
-    .iter()
-    .try_for_each(|step| step.run(binaries, &export))
+    ] {
+        step.run(binaries, &export)?;
+    }
+    Ok(())
 }
 
 /// Returns the indented lines between `heading` and the next heading. Fails if there are no such

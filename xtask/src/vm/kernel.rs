@@ -71,10 +71,9 @@ fn unpack(root: &Path) -> Result<()> {
     let mut download = Command::new("apt-get");
     // Keep apt from switching to its unprivileged user `_apt`, which cannot write below `target`.
     download.args(["--quiet", "-o", "APT::Sandbox::User=root", "download", package]);
-    cargo::run({
-        download.current_dir(root);
-        download
-    })?;
+    download.current_dir(root);
+    cargo::run(download)?;
+
     let entries = std::fs::read_dir(root).with_context(|| format!("cannot list {root:?}"))?;
     let mut archives = entries.flatten().map(|entry| entry.path());
     let archive = archives

@@ -213,7 +213,8 @@ fn wait_for_exit(
         }
         let bytes = heartbeat.metadata().map_or(0, |metadata| metadata.len());
         if bytes > heartbeat_bytes {
-            (heartbeat_bytes, last_heartbeat) = (bytes, Instant::now());
+            heartbeat_bytes = bytes;
+            last_heartbeat = Instant::now();
         } else if last_heartbeat.elapsed() > HEARTBEAT_TIMEOUT {
             bail!(
                 "no heartbeat for {} s, so its kernel, QEMU or virtiofsd has frozen (see docs/development/vm.md)",

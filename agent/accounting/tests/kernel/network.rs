@@ -39,10 +39,8 @@ fn datagrams_on_loopback_are_counted_to_the_byte_for_both_sides() {
     send(&sender, "127.0.0.1", &server.first_line);
     send(&sender, "::1", &server.first_line);
 
-    let sent = sender.usage(&accounting);
-    let received = receiver.usage(&accounting);
-    let sent = sent.counters;
-    let received = received.counters;
+    let sent = sender.usage(&accounting).counters;
+    let received = receiver.usage(&accounting).counters;
     let flow = |bytes, packets| mezzo_agent_accounting::Flow { bytes, packets };
     let ipv4 = flow(DATAGRAMS * (PAYLOAD + IPV4_UDP), DATAGRAMS);
     let ipv6 = flow(DATAGRAMS * (PAYLOAD + IPV6_UDP), DATAGRAMS);

@@ -21,7 +21,11 @@ impl DeniedAccess {
     pub(super) fn from_event(event: &Event) -> Option<Self> {
         let is_denial =
             matches!(event.kind, EventKind::PortDenied { .. } | EventKind::DeviceDenied(_));
-        is_denial.then(|| DeniedAccess {
+        if !is_denial {
+            return None;
+        }
+
+        Some(DeniedAccess {
             time: time_of(event),
             process: event.process,
             command: event.command.clone(),

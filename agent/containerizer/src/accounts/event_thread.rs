@@ -73,9 +73,12 @@ impl ThreadControl {
 pub(super) fn start(shared: Arc<Shared>, running: RunningContainers) {
     // Create the eventfd before the thread starts, so that the stop signal can be sent right away.
     match EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK) {
-        Ok(stop_fd) => drop(shared.thread_control.stop_fd.set(stop_fd)),
+        Ok(stop_fd) => {
+            let _ = shared.thread_control.stop_fd.set(stop_fd);
+        }
         Err(errno) => {
-            return mark_unavailable(&shared, Unavailable::EventFd(errno));
+            mark_unavailable(&shared, Unavailable::EventFd(errno));
+            return;
         }
     }
     let thread = std::thread::Builder::new().name("mezzo-accounts".to_owned());

@@ -130,11 +130,14 @@ impl AccountTable {
                 }
                 entry.denials.push_back(denial.clone());
                 if event.time_ns.saturating_sub(entry.logged_since_ns) > MINUTE_NS {
-                    (entry.logged, entry.logged_since_ns) = (0, event.time_ns);
+                    entry.logged = 0;
+                    entry.logged_since_ns = event.time_ns;
                 }
-                let should_log = !is_repeat && entry.logged < DENIALS_MAX;
-                entry.logged += usize::from(should_log);
-                should_log.then(|| NotableEvent::Denied(entry.owner.clone(), denial))
+                if is_repeat || entry.logged >= DENIALS_MAX {
+                    return None;
+                }
+                entry.logged += 1;
+                Some(NotableEvent::Denied(entry.owner.clone(), denial))
             }
         }
     }
@@ -188,7 +191,8 @@ mod tests {
         let mut table = AccountTable::default();
         let sum = |forks, execs| {
             let mut usage = Usage::default();
-            (usage.counters.forks, usage.counters.execs) = (forks, execs);
+            usage.counters.forks = forks;
+            usage.counters.execs = execs;
             usage
         };
         assert_eq!(table.monotonic_total(&sum(5, 2)), sum(5, 2));

@@ -161,19 +161,21 @@ impl ContainerCgroup {
             _ => Ok(()),
         };
         if *version == Version::V1 {
+            let Some(wanted) = lowered else { return Ok(()) };
             // The kernel reclaims what it can, and refuses a limit below the remaining use.
-            return lowered.map_or(Ok(()), |wanted| {
-                self.set_memory(limits).or_else(|error| check_use(wanted).and(Err(error)))
-            });
+            return self.set_memory(limits).or_else(|error| check_use(wanted).and(Err(error)));
         }
         // On v2, such a limit would invoke the OOM killer. `memory.high` only reclaims and
         // throttles.
         let high = dir.join("memory.high");
-        let result = lowered.map_or(Ok(()), |wanted| {
+        let shrink = || {
+            let Some(wanted) = lowered else { return Ok(()) };
             files::write(&high, &wanted.to_string())?;
             check_use(wanted)?;
             self.set_memory(limits)
-        });
+        };
+        let result = shrink();
+
         // Reset the file in any case, because the agent may have died during an earlier attempt.
         result.and(files::write(&high, "max"))
     }

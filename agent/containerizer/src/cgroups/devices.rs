@@ -26,7 +26,10 @@ pub(super) fn set(dir: &Path, devices: &[Device]) -> Result<(), CgroupError> {
     files::write(&dir.join("devices.deny"), "a")?;
     let allow = dir.join("devices.allow");
     // The kernel accepts only one rule per write.
-    wanted.iter().try_for_each(|rule| files::write(&allow, rule))?;
+    for rule in &wanted {
+        files::write(&allow, rule)?;
+    }
+
     let found = read_rules()?;
     if found == wanted {
         return Ok(());

@@ -357,7 +357,8 @@ async fn limits_the_buffers_of_tcp_sockets() {
     child.wait();
     // Cgroup v2 counts the buffers as ordinary memory, so the OOM killer may enforce the limit.
     if oom_kills > 0 && Path::new("/sys/fs/cgroup/cgroup.controllers").exists() {
-        return assert!(used < 64 << 20, "{used} bytes");
+        assert!(used < 64 << 20, "{used} bytes");
+        return;
     }
     assert_eq!(line, "sent\n");
     // The upper bound is generous: the kernel allows each connection a few pages even beyond the
@@ -386,7 +387,8 @@ async fn v1_controller_restricts_devices() {
     if !has_v1_devices {
         let error = group.set_devices(&[allowed]).expect_err("no devices controller");
         assert!(matches!(error, CgroupError::MissingController { .. }), "{error}");
-        return group.destroy().await.expect("destroy");
+        group.destroy().await.expect("destroy");
+        return;
     }
     group.set_devices(&[allowed]).expect("rules");
     let directory = tempfile::tempdir().expect("tempdir");

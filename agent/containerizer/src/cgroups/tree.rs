@@ -142,13 +142,15 @@ impl Cgroups {
         {
             limit_all_pids(cgroup_dir, 1)?;
         }
-        let mut devices_hierarchies =
-            mounts.hierarchies.iter().filter(|hierarchy| has_devices(hierarchy));
-        let devices = devices_hierarchies.find(|_| {
-            !cgroup_dirs
-                .iter()
-                .any(|cgroup_dir| cgroup_dir.controllers.contains(&Controller::Devices))
-        });
+
+        let is_guarded = cgroup_dirs
+            .iter()
+            .any(|cgroup_dir| cgroup_dir.controllers.contains(&Controller::Devices));
+        let devices = if is_guarded {
+            None
+        } else {
+            mounts.hierarchies.iter().find(|hierarchy| has_devices(hierarchy))
+        };
         let root = parts.join("/");
         // If the root cgroup exists in the v1 devices hierarchy, a previous run of the agent may
         // have left container cgroups there. Keep using that hierarchy, so that those cgroups are
@@ -227,8 +229,11 @@ impl Cgroups {
     /// is set.
     pub fn create_as(&self, id: &str, is_revocable: bool) -> Result<ContainerCgroup, CgroupError> {
         check_name(id)?;
-        let group =
-            self.revocable_group(id).filter(|_| is_revocable).unwrap_or_else(|| self.group(id));
+        let group = match self.revocable_group(id) {
+            Some(group) if is_revocable => group,
+            _ => self.group(id),
+        };
+
         for (index, cgroup_dir) in group.cgroup_dirs().iter().enumerate() {
             let created = fs::create_dir(&cgroup_dir.dir).map_err(|source| {
                 if source.kind() == io::ErrorKind::AlreadyExists {
@@ -369,9 +374,14 @@ impl Cgroups {
     /// Returns the cgroup of an existing container, under whichever root it is.
     fn locate(&self, id: &str) -> ContainerCgroup {
         let mut roots = self.revocable_root().into_iter().flat_map(|root| &root.cgroup_dirs);
-        let group =
-            self.revocable_group(id).filter(|_| roots.any(|root| root.dir.join(id).is_dir()));
-        self.with_blkio(group.unwrap_or_else(|| self.group(id)))
+        let group = if let Some(group) = self.revocable_group(id)
+            && roots.any(|root| root.dir.join(id).is_dir())
+        {
+            group
+        } else {
+            self.group(id)
+        };
+        self.with_blkio(group)
     }
 
     fn revocable_group(&self, id: &str) -> Option<ContainerCgroup> {

@@ -109,7 +109,8 @@ fn enter(
         socket.send(&resize_packet(terminal.and_then(|terminal| terminal.window_size)).encode())?;
         let executable = executable.as_ref().map(AsFd::as_fd);
         enter_spec.session = Some(SessionOptions { terminal: terminal.is_some(), executable });
-        (enter_spec.stdin, enter_spec.output) = (report.as_fd(), None);
+        enter_spec.stdin = report.as_fd();
+        enter_spec.output = None;
     }
     let result = match client.enter(&enter_spec) {
         Err(ClientError::Refused { code: RefusalCode::Unknown, .. }) => {

@@ -90,8 +90,10 @@ pub(super) fn allocated_bytes(resources: &Resources) -> u64 {
 impl State {
     pub(super) fn limit(&self) -> Option<Usage> {
         let (_, marker) = self.sandbox.as_ref()?;
+        if !self.is_enforced || self.is_exempt || self.allocated_bytes == 0 {
+            return None;
+        }
         Usage::limit(marker.limit_bytes)
-            .filter(|_| self.is_enforced && !self.is_exempt && self.allocated_bytes > 0)
     }
 
     pub(super) fn trees(&self) -> impl Iterator<Item = &Tree> {
@@ -109,7 +111,9 @@ impl State {
 
     /// Gives each project the whole limit. If there are two projects, measurements limit their sum.
     pub(super) fn apply_limit(&self) {
-        self.trees().for_each(|tree| tree.set_limit(self.limit()));
+        for tree in self.trees() {
+            tree.set_limit(self.limit());
+        }
     }
 
     /// Measures the files that have a name.
@@ -162,7 +166,10 @@ impl State {
             let volume = self.volumes.iter().position(|volume| roots.was_in(&file, &volume.path));
             let is_hidden =
                 volume.is_none() && file.device == sandbox.device && roots.is_hidden(&file);
-            if let Some(layers) = self.layers.as_ref().filter(|_| file.is_on_overlay) {
+
+            if let Some(layers) = &self.layers
+                && file.is_on_overlay
+            {
                 if layers.project.is_none() {
                     deleted.layers += file.usage;
                 }
@@ -221,12 +228,14 @@ impl Account {
     pub(super) fn reallocate(&self, resources: &Resources) -> io::Result<()> {
         let bytes = allocated_bytes(resources);
         let mut state = self.state.lock();
-        if state.owner.is_some()
-            || std::mem::replace(&mut state.allocated_bytes, bytes) == bytes
-            || state.is_exempt
-        {
+        if state.owner.is_some() {
             return Ok(());
         }
+        let previous_bytes = std::mem::replace(&mut state.allocated_bytes, bytes);
+        if previous_bytes == bytes || state.is_exempt {
+            return Ok(());
+        }
+
         let Some((sandbox, marker)) = &mut state.sandbox else { return Ok(()) };
         marker.limit_bytes = marker.limit_bytes.max(bytes);
         let path = sandbox.path.clone();
@@ -270,7 +279,9 @@ impl Account {
 
     fn record(&self, sandbox: &Tree, measurement: Measurement) {
         let mut state = self.state.lock();
-        (state.latest, state.needs_repair) = (Some(measurement), false);
+        state.latest = Some(measurement);
+        state.needs_repair = false;
+
         let (used, limit) = match &state.owner {
             Some(owner) => {
                 let mut owner = owner.state.lock();
@@ -293,7 +304,10 @@ impl Account {
     pub(super) fn log_bytes(&self, device: u64) -> u64 {
         let state = self.state.lock();
         let is_there = state.sandbox.as_ref().is_some_and(|(tree, _)| tree.device == device);
-        state.latest.filter(|_| is_there).map_or(0, |latest| latest.uncounted_log_bytes)
+        match state.latest {
+            Some(latest) if is_there => latest.uncounted_log_bytes,
+            _ => 0,
+        }
     }
 
     /// Notes that the latest measurement precedes the next shortage, unless the reserve is short
@@ -318,7 +332,11 @@ impl Account {
     ) -> Option<Footprint> {
         let state = self.snapshot();
         let empty = (!state.is_recovered).then(Measurement::default);
-        let measured = choose(&state).or(empty).filter(|_| !state.is_exempt)?;
+        let measured = choose(&state).or(empty)?;
+        if state.is_exempt {
+            return None;
+        }
+
         let on_device = |sandbox: Usage, layers: Usage| -> Usage {
             let parts = state.trees().zip([sandbox, layers]);
             parts.filter(|(tree, _)| tree.device == device).map(|(_, usage)| usage).sum()

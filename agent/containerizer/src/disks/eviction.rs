@@ -147,7 +147,9 @@ impl<'a> Guard<'a> {
     async fn limit_grace_periods(&self) {
         loop {
             if self.shortage().is_some_and(|shortage| shortage.is_critical()) {
-                self.disks.accounts().iter().for_each(|account| account.breach.end_grace_period());
+                for account in &self.disks.accounts() {
+                    account.breach.end_grace_period();
+                }
             }
             sleep(CHECK_INTERVAL_MIN).await;
         }
@@ -192,7 +194,9 @@ impl<'a> Guard<'a> {
 
     /// Keeps the files that exist now from counting as growth in the next shortage.
     fn advance_baselines(&self) {
-        self.disks.accounts().iter().for_each(|account| account.advance_baseline());
+        for account in &self.disks.accounts() {
+            account.advance_baseline();
+        }
     }
 
     fn time_to_reserve(&self) -> Duration {

@@ -119,7 +119,9 @@ impl Disks {
         let destroyed = self.volumes.set_persistent(total);
         if !destroyed.is_empty() {
             tokio::task::spawn_blocking(move || {
-                destroyed.iter().for_each(|volume| volume.remove_quota())
+                for volume in &destroyed {
+                    volume.remove_quota();
+                }
             });
         }
     }
@@ -219,9 +221,15 @@ impl Disks {
     /// Forgets a container that has no processes left, and removes its quota. Blocks briefly.
     pub(crate) fn release(&self, id: &ContainerId) {
         let Some(state) = self.account(id).map(|account| account.snapshot()) else { return };
-        state.trees().for_each(|tree| tree.set_limit(None));
-        state.volumes.iter().for_each(|volume| self.volumes.release(volume, id));
-        self.accounts.send_modify(|accounts| drop(accounts.remove(id)));
+        for tree in state.trees() {
+            tree.set_limit(None);
+        }
+        for volume in &state.volumes {
+            self.volumes.release(volume, id);
+        }
+        self.accounts.send_modify(|accounts| {
+            accounts.remove(id);
+        });
     }
 
     /// Measures the files that a destroyed subcontainer has left, and counts them towards its
@@ -270,8 +278,10 @@ impl Disks {
             ..state
         };
         let account = Account::new(id.clone(), state);
-        self.accounts
-            .send_modify(|accounts| drop(accounts.insert(id.clone(), Arc::clone(&account))));
+
+        self.accounts.send_modify(|accounts| {
+            accounts.insert(id.clone(), Arc::clone(&account));
+        });
         account
     }
 

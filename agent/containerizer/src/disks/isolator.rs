@@ -55,7 +55,10 @@ impl Isolator for Disks {
         let Some(account) = self.account(&container.id) else { return Ok(()) };
         self.set_persistent_volumes(&account, container);
         let State { volumes, command, .. } = account.snapshot();
-        volumes.iter().try_for_each(|volume| volume.begin_use(&container.id, command))?;
+        for volume in &volumes {
+            volume.begin_use(&container.id, command)?;
+        }
+
         account.state.lock().cgroup = writers(container);
         Ok(account.reallocate(&container.demand.resources)?)
     }
@@ -73,7 +76,9 @@ impl Isolator for Disks {
             add_mounted_volumes(&account, container, &named_volumes);
             let state = account.snapshot();
             state.apply_limit();
-            state.volumes.iter().for_each(|volume| volume.resume_use(&container.id));
+            for volume in &state.volumes {
+                volume.resume_use(&container.id);
+            }
         }
         Ok(())
     }

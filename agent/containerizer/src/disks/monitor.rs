@@ -97,9 +97,12 @@ async fn measure_each(subjects: &[Arc<impl Measurable>], pace: &Arc<Pace>) {
             drop(turn);
         };
         match spawn_detached("disk-usage", measure) {
-            Ok(ended) => drop(timeout(PATIENCE, ended).await),
+            Ok(ended) => {
+                let _ = timeout(PATIENCE, ended).await;
+            }
             Err(error) => {
-                return tracing::warn!(%error, "could not start a thread to measure disk usage");
+                tracing::warn!(%error, "could not start a thread to measure disk usage");
+                return;
             }
         }
     }

@@ -158,7 +158,9 @@ impl Volume {
         let tree = self.apply_limit();
         let mut visits = 0..LAUNCH_VISITS_MAX;
         let found = tree.usage(|_| false, |_| visits.next().is_some());
-        let found = found.ok().filter(|_| !visits.is_empty());
+        // A walk that used up its visits may be incomplete.
+        let found = if visits.is_empty() { None } else { found.ok() };
+
         let used = found.or(self.state.lock().used);
         if can_write && let Some((used, limit)) = used.zip(self.limit()) {
             let admitted = self.state.lock().overfills.admit(command, used, tree.tolerated(limit));
@@ -231,7 +233,10 @@ impl Volume {
     }
 
     fn limit(&self) -> Option<Usage> {
-        Usage::limit(self.state.lock().size_bytes().filter(|_| self.is_enforced)?)
+        if !self.is_enforced {
+            return None;
+        }
+        Usage::limit(self.state.lock().size_bytes()?)
     }
 
     fn apply_limit(&self) -> &Tree {

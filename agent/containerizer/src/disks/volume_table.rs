@@ -46,13 +46,12 @@ struct Entries {
 impl VolumeTable {
     /// Finds the named volumes. Blocks.
     pub(super) fn open(work_dir: &Path, file_systems: Arc<FileSystems>, is_enforced: bool) -> Self {
-        let (entries, changed) = Default::default();
         let table = VolumeTable {
             work_dir: work_dir.to_owned(),
             file_systems,
             is_enforced,
-            entries,
-            changed,
+            entries: Mutex::default(),
+            changed: Arc::default(),
         };
         for path in list_named(work_dir) {
             table.entry(&mut table.entries.lock(), path);

@@ -68,8 +68,9 @@ impl Assignments {
         // Prefer the GPUs with the fewest waiting containers. The sort is stable, so ties keep
         // their order.
         free.sort_by_key(|slot| slot.containers.len());
-        let mut chosen: Vec<&mut Slot> = free.into_iter().take(wanted).collect();
-        chosen.iter_mut().for_each(|slot| slot.containers.push_back(container.clone()));
+        for slot in free.into_iter().take(wanted) {
+            slot.containers.push_back(container.clone());
+        }
         Ok(self.gpus_of(container))
     }
 

@@ -76,11 +76,15 @@ impl Inventory {
     /// Finds a GPU by id. If `id` is a path, it also matches a GPU whose configured path leads to
     /// the same device.
     pub fn find(&self, id: &str) -> Option<&Gpu> {
-        let by_id = self.gpus.iter().find(|gpu| gpu.id == id);
-        by_id.or_else(|| {
-            let path = Path::new(id);
-            let device = path.is_absolute().then(|| device_at(path, Access::READ_WRITE).ok())??;
-            self.gpus.iter().find(|gpu| gpu.device == device)
-        })
+        if let Some(gpu) = self.gpus.iter().find(|gpu| gpu.id == id) {
+            return Some(gpu);
+        }
+
+        let path = Path::new(id);
+        if !path.is_absolute() {
+            return None;
+        }
+        let device = device_at(path, Access::READ_WRITE).ok()?;
+        self.gpus.iter().find(|gpu| gpu.device == device)
     }
 }

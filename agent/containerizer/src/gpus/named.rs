@@ -32,8 +32,10 @@ pub(super) fn inventory_from_paths(paths: &[PathBuf]) -> Result<Inventory, GpuDe
 }
 
 fn gpu(path: &Path) -> Result<Gpu, GpuDevicesError> {
-    let id = path.to_str().filter(|_| path.is_absolute());
-    let id = id.ok_or_else(|| GpuDevicesError::Relative { path: path.to_owned() })?;
+    let id = match path.to_str() {
+        Some(id) if path.is_absolute() => id,
+        _ => return Err(GpuDevicesError::Relative { path: path.to_owned() }),
+    };
     let device = device_at(path, Access::READ_WRITE).map_err(GpuDevicesError::Node)?;
     Ok(Gpu { id: id.to_owned(), path: path.to_owned(), device, vendor: Vendor::Unknown })
 }

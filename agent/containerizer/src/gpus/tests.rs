@@ -234,7 +234,10 @@ proptest! {
                 }
             }
         }
-        ids.iter().for_each(|id| { gpus.release(id); });
+
+        for id in &ids {
+            gpus.release(id);
+        }
         prop_assert_eq!(gpus.assign(&ids[0], 4).map(|assigned| assigned.len()), Ok(4));
     }
 }

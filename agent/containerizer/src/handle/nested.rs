@@ -49,7 +49,10 @@ impl Containerizer {
         let context = self.shared.read_context(container).await.unwrap_or_default();
         let process = self.container(container).and_then(|container| container.process);
         let process = process.ok_or(io::ErrorKind::NotFound)?;
-        context.input.then(|| Input::of_init(process, context.terminal)).transpose()
+        if !context.input {
+            return Ok(None);
+        }
+        Input::of_init(process, context.terminal).map(Some)
     }
 
     /// Diverts a container's events to the returned channel, until [`forget`](Self::forget). Call

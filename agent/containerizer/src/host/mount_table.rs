@@ -50,9 +50,15 @@ fn unescape(mut field: &[u8]) -> PathBuf {
     let octal = |digits| u8::from_str_radix(str::from_utf8(digits).ok()?, 8).ok();
     let mut path = Vec::with_capacity(field.len());
     while let [first, rest @ ..] = field {
-        let escaped = rest.get(..3).filter(|_| *first == b'\\').and_then(octal);
-        path.push(escaped.unwrap_or(*first));
-        field = if escaped.is_some() { &rest[3..] } else { rest };
+        if *first == b'\\'
+            && let Some(byte) = rest.get(..3).and_then(octal)
+        {
+            path.push(byte);
+            field = &rest[3..];
+        } else {
+            path.push(*first);
+            field = rest;
+        }
     }
     OsString::from_vec(path).into()
 }

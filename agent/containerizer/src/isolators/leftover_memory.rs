@@ -113,7 +113,9 @@ mod tests {
     #[test]
     fn small_leftovers_add_up_for_their_tenant() {
         let mut leftovers = with_holder();
-        (0..64).for_each(|_| end_donor(&mut leftovers, 1 << 20));
+        for _ in 0..64 {
+            end_donor(&mut leftovers, 1 << 20);
+        }
         leftovers.remove(&tenant("shop/x"), &"donor".into(), 1 << 20);
         assert!(!leftovers.is_over_limit(&tenant("shop")), "a repeated removal must not count");
         end_donor(&mut leftovers, 1);

@@ -129,7 +129,10 @@ impl Isolators {
     }
 
     pub(crate) fn shrink(&self, container: &Container) -> Result<(), BoxError> {
-        self.0.iter().try_for_each(|isolator| isolator.shrink(container))
+        for isolator in self.0.iter() {
+            isolator.shrink(container)?;
+        }
+        Ok(())
     }
 
     pub(crate) async fn update(&self, container: &Container) -> Result<(), IsolatorError> {

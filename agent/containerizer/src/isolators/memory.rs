@@ -138,12 +138,13 @@ impl Isolator for MemoryIsolator {
         }
         let requested = demand.memory_bytes().max(MIN_MEMORY_BYTES);
         let exceeds_request = limits.hard_bytes.is_none_or(|limit| limit > requested);
-        let score =
-            match (cgroup.is_revocable() || self.may_hold_leftovers(container), exceeds_request) {
-                (true, _) => OOM_SCORE_ADJ_MAX,
-                (false, true) => oom_score_adj(requested, machine_bytes()),
-                (false, false) => 0,
-            };
+        let score = if cgroup.is_revocable() || self.may_hold_leftovers(container) {
+            OOM_SCORE_ADJ_MAX
+        } else if exceeds_request {
+            oom_score_adj(requested, machine_bytes())
+        } else {
+            0
+        };
         set_oom_score(cgroup, score);
         Ok(())
     }
@@ -153,7 +154,9 @@ impl Isolator for MemoryIsolator {
     }
 
     async fn recover(&self, containers: &[Arc<Container>]) -> Result<(), BoxError> {
-        containers.iter().for_each(|container| self.add(container));
+        for container in containers {
+            self.add(container);
+        }
         Ok(())
     }
 
@@ -177,7 +180,9 @@ impl Isolator for MemoryIsolator {
                  will be killed first if the machine runs out of memory"
             );
         }
-        suspects.iter().for_each(|cgroup| set_oom_score(cgroup, OOM_SCORE_ADJ_MAX));
+        for cgroup in &suspects {
+            set_oom_score(cgroup, OOM_SCORE_ADJ_MAX);
+        }
         Ok(())
     }
 }

@@ -33,7 +33,7 @@ fn describe(spec: &ContainerSpec, request: &ContainerRequest) -> Container {
     let parent = spec.container_id.parent();
     // The agent's API makes up a framework description, which has no id.
     let is_from_api = spec.framework.id.is_none();
-    let task = spec.task().filter(|_| !is_from_api);
+    let task = if is_from_api { None } else { spec.task() };
     let (kind, labels) = match &spec.workload {
         Workload::Task(_) if is_from_api && parent.is_some() => (Kind::Nested, &None),
         Workload::Task(_) if is_from_api => (Kind::Standalone, &None),

@@ -129,7 +129,9 @@ impl Inheritance {
         }
         plan.parent_pid_namespace = Some(self.init.open_namespace("pid_for_children")?);
         plan.process.join_pid_namespace = true;
-        (plan.process.pid_namespace, plan.process.nested_pid_namespace) = (false, false);
+        plan.process.pid_namespace = false;
+        plan.process.nested_pid_namespace = false;
+
         // With `SYS_ADMIN`, the parent could use binfmt_misc to replace the new init, which is in
         // the host's PID namespace.
         let is_admin =

@@ -88,9 +88,11 @@ impl Sources<'_> {
         let mut mounts = Vec::new();
         // Mount persistent volumes only in a container with an image. Other containers reach their
         // volumes through symbolic links in the sandbox.
-        for volume in self.persistent_volumes.iter().filter(|_| self.request.image.is_some()) {
-            let source = self.sandbox_path(&volume.container_path);
-            mounts.push(mount(&volume.container_path, volume.read_only, source)?);
+        if self.request.image.is_some() {
+            for volume in self.persistent_volumes {
+                let source = self.sandbox_path(&volume.container_path);
+                mounts.push(mount(&volume.container_path, volume.read_only, source)?);
+            }
         }
         let mut images = self.images.iter().enumerate();
         let mut secrets = 0..;
@@ -252,11 +254,10 @@ impl Sources<'_> {
     /// launcher mounts the path as root, so the mount would otherwise bypass the permissions in the
     /// volume. Returns the inode number of the checked file, or 0 if no check is needed.
     fn inode_in_volume(&self, path: &str) -> Result<u64, BoxError> {
-        let Some((volume, rest)) =
-            volume_at(self.persistent_volumes, path).filter(|_| !self.request.privileged)
-        else {
+        if self.request.privileged {
             return Ok(0);
-        };
+        }
+        let Some((volume, rest)) = volume_at(self.persistent_volumes, path) else { return Ok(0) };
         Ok(volume.look_up(rest, self.user(), self.request.has_user_namespace())?)
     }
 
@@ -298,7 +299,11 @@ impl Sources<'_> {
     ) -> Result<MountSource, BoxError> {
         let work_dir = &self.config.work_dir;
         let path = volumes::open_named(work_dir, &self.spec.role(), name, self.owner)?;
-        if let Some(image) = self.image.filter(|_| copy && target.starts_with('/')) {
+
+        if let Some(image) = self.image
+            && copy
+            && target.starts_with('/')
+        {
             let store = self.provisioner.images().layers_dir();
             let directory = DirectoryCopy {
                 layers: image.layers().iter().map(|layer| store.join(layer.to_string())).collect(),

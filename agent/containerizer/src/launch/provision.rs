@@ -103,8 +103,11 @@ fn provision(
             .create_root_layer(id, FileOwner { uid: root, gid: root })
             .map_err(&image_error)?;
     }
-    let user_namespace = request.has_user_namespace().then(|| user_namespaces.take());
-    user_namespace.transpose().map_err(|error| LaunchError {
+
+    if !request.has_user_namespace() {
+        return Ok(None);
+    }
+    user_namespaces.take().map(Some).map_err(|error| LaunchError {
         stage: LaunchStage::Isolate,
         message: format!(
             "could not create a user namespace: {error}; check `sysctl user.max_user_namespaces`"

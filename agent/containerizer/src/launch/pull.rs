@@ -190,7 +190,8 @@ pub(super) fn fetch_reporter(
                 container: spec.container_id.clone(),
                 progress,
             });
-            (reported, pause) = (Instant::now(), (pause * 2).min(PAUSE_MAX));
+            reported = Instant::now();
+            pause = (pause * 2).min(PAUSE_MAX);
         }
     }
 }

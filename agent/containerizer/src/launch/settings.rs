@@ -52,10 +52,10 @@ pub(super) fn check_privileged(
     request: &ContainerRequest,
     is_allowed: bool,
 ) -> Result<(), ContainerError> {
-    match request.privileged && !is_allowed {
-        true => Err(ContainerError::new("a privileged container", NEEDS_PRIVILEGED)),
-        false => Ok(()),
+    if request.privileged && !is_allowed {
+        return Err(ContainerError::new("a privileged container", NEEDS_PRIVILEGED));
     }
+    Ok(())
 }
 
 /// Returns the stop signal that the task sets, or else the stop signal of its image.
@@ -88,7 +88,8 @@ fn set_namespaces(
     }
     // A container with its own network also has its own host name and its own files in `/etc`.
     if request.network != NetworkMode::Host {
-        (namespaces.uts, namespaces.mount) = (true, true);
+        namespaces.uts = true;
+        namespaces.mount = true;
     }
     namespaces.pid &= !request.host_pid_namespace;
     namespaces.ipc &= !request.host_ipc_namespace;
@@ -132,9 +133,12 @@ fn set_capabilities(
         | ping_capability(request, policy, policy.is_root || !confinement.no_new_privileges);
     // When root executes a program, it gains all capabilities of its bounding set. So for root, use
     // the requested effective capabilities as the bounding set.
-    let bounding_set = wanted.effective.filter(|_| policy.is_root);
-    let bounding_set = bounding_set.unwrap_or_else(|| wanted.bounding_set(allowed));
-    let ambient = wanted.effective.filter(|_| !policy.is_root).unwrap_or(0) & bounding_set;
+    let bounding_set = match wanted.effective {
+        Some(effective) if policy.is_root => effective,
+        _ => wanted.bounding_set(allowed),
+    };
+    let ambient = if policy.is_root { 0 } else { wanted.effective.unwrap_or(0) & bounding_set };
+
     // Restrict the requested capabilities only for a task without an image. A task with an image
     // normally runs in a user namespace, where capabilities give no power over the host.
     if request.image.is_none() {
@@ -167,7 +171,7 @@ fn set_capabilities(
 fn ping_capability(request: &ContainerRequest, policy: Policy, can_gain_capabilities: bool) -> u64 {
     let is_harmless = request.network != NetworkMode::Host
         && (!policy.uses_cni || request.has_user_namespace() || !can_gain_capabilities);
-    capability_bit("NET_RAW").filter(|_| is_harmless).unwrap_or(0)
+    if is_harmless { capability_bit("NET_RAW").unwrap_or(0) } else { 0 }
 }
 
 /// Validates an rlimit that a task requests. Unless the agent allows privileged containers, the

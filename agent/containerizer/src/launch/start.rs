@@ -87,8 +87,10 @@ pub(super) async fn start(
     if cancellation.is_cancelled() {
         return Err(LaunchError::cancelled());
     }
-    let sockets = plan.process.pause.then(UnixStream::pair).transpose();
-    let (agent_end, container_end) = sockets.map_err(isolation_error)?.unzip();
+
+    let sockets =
+        if plan.process.pause { Some(UnixStream::pair().map_err(isolation_error)?) } else { None };
+    let (agent_end, container_end) = sockets.unzip();
     let client = services.link.client().map_err(LaunchError::at_stage(LaunchStage::Launch))?;
     let command = plan.process.rootfs.as_ref().map(|root| {
         let [program, directory] =
@@ -129,10 +131,10 @@ pub(super) async fn isolate(
     // Decide between eBPF and cgroup v1 for device access control before creating the container's
     // cgroup. If cgroup v1 is chosen, the cgroup must also be created in the v1 devices hierarchy.
     services.device_access.guard_for(&plan.grant.devices);
-    let cgroup = cgroup.map_or_else(
-        || services.cgroups.create_as(spec.container_id.as_str(), spec.is_revocable()),
-        Ok,
-    );
+    let cgroup = match cgroup {
+        Some(cgroup) => Ok(cgroup),
+        None => services.cgroups.create_as(spec.container_id.as_str(), spec.is_revocable()),
+    };
     let cgroup = cgroup.and_then(|cgroup| services.cgroups.limit_io(cgroup, &demand.io));
     let container = services.containers.insert(Container {
         id: spec.container_id.clone(),

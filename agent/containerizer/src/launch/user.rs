@@ -112,11 +112,11 @@ impl User {
     pub(super) fn for_task(self, master_user: Option<u32>) -> Result<Self, UserError> {
         let user = self;
         if mezzo_agent_sys::is_rootless() {
+            if user.uid != Uid::effective().as_raw() {
+                return Err(UserError::NotOfAgent { name: user.name });
+            }
             // The process may have another group than the user database says, and cannot change it.
-            return match user.uid == Uid::effective().as_raw() {
-                true => Ok(User { gid: Gid::effective().as_raw(), ..user }),
-                false => Err(UserError::NotOfAgent { name: user.name }),
-            };
+            return Ok(User { gid: Gid::effective().as_raw(), ..user });
         }
         // Masters check only the user name when they decide whether a task may run as root, so
         // reject other names for uid 0.

@@ -150,7 +150,9 @@ impl ContainerTask {
             self.last_output = OutputSaver::start(process).await.ok();
         }
         while self.may_be_running() {
-            if let Some(Err(error)) = self.container().map(|container| container.cgroup.kill()) {
+            if let Some(container) = self.container()
+                && let Err(error) = container.cgroup.kill()
+            {
                 tracing::warn!(
                     error = chain(&error).to_string(),
                     "could not kill the processes in a container's cgroup"

@@ -97,7 +97,8 @@ impl ContainerTask {
 
     pub(super) async fn handle_start(&mut self, process: Process) {
         self.set_state(State::Running(process));
-        let (container, Process { pid, start_time_ticks }) = (self.id.clone(), process);
+        let container = self.id.clone();
+        let Process { pid, start_time_ticks } = process;
         self.shared.emit(ContainerEvent::Started { container, pid, start_time_ticks }).await;
         for signal in take(&mut self.deferred_signals) {
             self.signal(process, signal);
@@ -131,7 +132,8 @@ impl ContainerTask {
             self.container().and_then(|container| Process::find_init(&container.cgroup))
         {
             self.handle_start(process).await;
-            return self.watch_exit(process).await;
+            self.watch_exit(process).await;
+            return;
         }
         match self.recorded_exit() {
             CommandExit::Unknown => {

@@ -245,7 +245,7 @@ impl Collector {
                 let next_disk_check = has_work.then(|| last_disk_check.plus(self.interval));
                 // Set no timer for the next expiry while the maximum number of removals is running.
                 // Each removal wakes this loop when it finishes.
-                let due = due.filter(|_| self.removal_permits.available_permits() > 0);
+                let due = if self.removal_permits.available_permits() > 0 { due } else { None };
                 next_disk_check.into_iter().chain(due).min()
             };
             let sleep = async {

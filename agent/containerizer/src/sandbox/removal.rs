@@ -153,7 +153,8 @@ impl Removal<'_> {
                 Err(Errno::EEXIST | Errno::ENOTEMPTY | Errno::ENOTDIR) => {}
                 Err(errno) => {
                     self.moved -= 1;
-                    return self.record_error(path, errno);
+                    self.record_error(path, errno);
+                    return;
                 }
             }
         }

@@ -155,7 +155,11 @@ impl Rotation {
             rotation_permits: Arc::new(Semaphore::new(ROTATIONS_AT_ONCE)),
             per_framework: FrameworkPermits::new(ROTATIONS_AT_ONCE),
         });
-        let loop_task = method.map(|_| tokio::spawn(Arc::clone(&rotator).run()).abort_handle());
+        let loop_task = if method.is_some() {
+            Some(tokio::spawn(Arc::clone(&rotator).run()).abort_handle())
+        } else {
+            None
+        };
         Ok(Rotation(Arc::new(Shared { rotator, loop_task, recovery_deadline: OnceLock::new() })))
     }
 
@@ -213,7 +217,8 @@ impl Rotation {
         let files = self.0.rotator.state.lock().files_of(container);
         let mut freed_bytes: u64 = 0;
         for watched in files {
-            let (rotator, (sender, freed)) = (Arc::clone(&self.0.rotator), oneshot::channel());
+            let rotator = Arc::clone(&self.0.rotator);
+            let (sender, freed) = oneshot::channel();
             start_thread(move || _ = sender.send(rotator.trim(&watched, tail_bytes)));
             freed_bytes = freed_bytes.saturating_add(freed.await.unwrap_or(0));
         }
@@ -337,7 +342,9 @@ impl Rotator {
                     let events = self.inotify.read_pending().unwrap_or_default();
                     self.handle_events(&events);
                     self.state.lock().start_round();
-                    let (this, runtime) = (Arc::clone(&self), Handle::current());
+
+                    let this = Arc::clone(&self);
+                    let runtime = Handle::current();
                     if let Some(ended) = start_thread(move || this.check_due(&runtime)) {
                         // If the size checks time out, the next iteration continues with the
                         // remaining files.
@@ -447,9 +454,11 @@ impl Rotator {
     }
 
     fn rotate(&self, key: u64, watched: &WatchedFile) {
-        let rotated = self
-            .open(&watched.sandbox, watched.name, Some(watched.inode))
-            .and_then(|log| self.method.map_or(Ok(0), |method| log.rotate(self.limits, method)));
+        let log = self.open(&watched.sandbox, watched.name, Some(watched.inode));
+        let rotated = log.and_then(|log| match self.method {
+            Some(method) => log.rotate(self.limits, method),
+            None => Ok(0),
+        });
         let needs_recheck = match rotated {
             Ok(times) => {
                 watched.failed.store(false, Ordering::Release);

@@ -61,7 +61,8 @@ impl HostPath {
             Ok(()) | Err(Errno::EEXIST) => open_path(parent.as_fd(), Path::new(name), Links::Never),
             Err(errno) => Err(errno),
         };
-        as_user(user, self.maps_ids, || names.try_fold(top, create)).map(drop)
+        as_user(user, self.maps_ids, || names.try_fold(top, create))?;
+        Ok(())
     }
 
     pub(crate) fn into_source(self) -> MountSource {
@@ -219,7 +220,7 @@ fn as_user(
     maps_ids: bool,
     open: impl FnOnce() -> Result<OwnedFd, Errno> + Send,
 ) -> io::Result<OwnedFd> {
-    let id_on_mount = |id: u32| id_in_container(id).filter(|_| maps_ids).unwrap_or(id);
+    let id_on_mount = |id: u32| if maps_ids { id_in_container(id).unwrap_or(id) } else { id };
     let groups = Vec::from_iter(user.groups.iter().copied().map(id_on_mount));
     let user =
         FileAccess { uid: id_on_mount(user.uid), gid: id_on_mount(user.gid), groups: &groups };

@@ -130,10 +130,11 @@ pub(crate) fn link(
     volumes: &[PersistentVolume],
     owner: FileOwner,
 ) -> Result<(), LinkError> {
-    volumes.iter().try_for_each(|PersistentVolume { container_path, path, .. }| {
+    for PersistentVolume { container_path, path, .. } in volumes {
         put_link(sandbox.as_fd(), container_path, path, owner)
-            .map_err(|source| LinkError::Link { path: container_path.clone(), source })
-    })
+            .map_err(|source| LinkError::Link { path: container_path.clone(), source })?;
+    }
+    Ok(())
 }
 
 pub(super) fn set_owner(volume: &Path, shared: bool, owner: FileOwner) -> io::Result<()> {

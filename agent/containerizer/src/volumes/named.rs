@@ -74,7 +74,9 @@ pub(crate) fn fill_named(
     }
     if !complete.try_exists()? {
         // Free the space at once if the copy fails. If that fails too, the next call tries again.
-        let discard = |_: &io::Error| drop(fs::remove_dir_all(&partial));
+        let discard = |_: &io::Error| {
+            let _ = fs::remove_dir_all(&partial);
+        };
         if !is_empty(volume)? || !write(&partial).inspect_err(discard)? {
             return Ok(());
         }
@@ -114,7 +116,10 @@ mod tests {
             (&["v/moved", ".staging/v/complete/rest"], &["moved", "rest"]),
         ] {
             let role = tempfile::tempdir().unwrap();
-            left_behind.iter().for_each(|path| fs::create_dir_all(role.path().join(path)).unwrap());
+            for path in left_behind {
+                fs::create_dir_all(role.path().join(path)).unwrap();
+            }
+
             let volume = role.path().join("v");
             fill_named(&volume, |to| fs::create_dir_all(to.join("new")).map(|()| true)).unwrap();
             let mut names = Vec::from_iter(

@@ -120,7 +120,9 @@ impl Containers {
     }
 
     pub(crate) fn set_plugin_labels(&mut self, id: &ContainerId, labels: BTreeMap<String, String>) {
-        if let Some(container) = self.by_id.get_mut(id).filter(|_| !labels.is_empty()) {
+        if let Some(container) = self.by_id.get_mut(id)
+            && !labels.is_empty()
+        {
             let labels =
                 labels.into_iter().map(|(key, value)| v1::Label { key, value: Some(value) });
             container.plugin_labels = Some(v1::Labels { labels: labels.collect() });
@@ -199,7 +201,9 @@ impl Containers {
     /// Assigns a nested container to a recovered task, because the container's record names only
     /// the pod.
     pub(crate) fn claim_nested(&mut self, id: &ContainerId, key: &TaskKey) {
-        if let Some(container) = self.by_id.get_mut(id).filter(|_| id.parent().is_some()) {
+        if let Some(container) = self.by_id.get_mut(id)
+            && id.parent().is_some()
+        {
             container.owner = ContainerOwner::Task(key.clone());
         }
     }

@@ -71,13 +71,20 @@ impl Core {
     ) {
         let key = match self.caller(&call, container, upid.as_deref()) {
             Ok(Some(key)) => key,
-            Ok(None) => return self.answer(request, Ok(ExecutorAnswer::Accepted)),
-            Err(refusal) => return self.answer(request, Err(refusal)),
+            Ok(None) => {
+                self.answer(request, Ok(ExecutorAnswer::Accepted));
+                return;
+            }
+            Err(refusal) => {
+                self.answer(request, Err(refusal));
+                return;
+            }
         };
         match call.r#type() {
             call::Type::Subscribe => {
                 let Some(stream) = stream else {
-                    return self.answer(request, Err(ExecutorRefusal::MisplacedSubscribe));
+                    self.answer(request, Err(ExecutorRefusal::MisplacedSubscribe));
+                    return;
                 };
                 // Answer the call before subscribing the executor, because the answer must precede
                 // the first event on the stream.

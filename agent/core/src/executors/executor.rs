@@ -152,7 +152,7 @@ impl Executor {
             info: self.info.clone(),
             role: self.role.clone(),
             container: self.container.clone(),
-            pid: containers.pid(&self.container).filter(|_| !self.is_pod()),
+            pid: if self.is_pod() { None } else { containers.pid(&self.container) },
             upid: self.upid.clone(),
             phase: self.phase,
             resources: self.resources.clone(),

@@ -88,11 +88,13 @@ impl Core {
         let (Some(tasks), Some(framework_id), Some(executor)) =
             (tasks, framework_id, run.executor_info)
         else {
-            return self.skip_malformed(link, "received a malformed task group launch");
+            self.skip_malformed(link, "received a malformed task group launch");
+            return;
         };
         let ids: BTreeSet<_> = tasks.iter().map(|task| &task.info.task_id.value).collect();
         if ids.len() < tasks.len() {
-            return self.skip_malformed(link, "received a task group with duplicate task ids");
+            self.skip_malformed(link, "received a task group with duplicate task ids");
+            return;
         }
         let launch = ExecutorLaunch {
             framework,
@@ -117,7 +119,8 @@ impl Core {
         let ids: Vec<TaskId> = tasks.iter().map(|task| (&task.info.task_id).into()).collect();
         if ids.iter().any(|id| self.tasks.contains(&(key.0.clone(), id.clone()))) {
             self.statistics.launches_repeated += ids.len() as u64;
-            return self.output.persist(vec![self.identity.last_launch_record()]);
+            self.output.persist(vec![self.identity.last_launch_record()]);
+            return;
         }
         self.statistics.launches += ids.len() as u64;
         let target = self
@@ -143,7 +146,10 @@ impl Core {
                     None => self.resize_executor(&key),
                 }
             }
-            Err(failure) => return self.reject_launch(now, &key, &launch, tasks, &failure),
+            Err(failure) => {
+                self.reject_launch(now, &key, &launch, tasks, &failure);
+                return;
+            }
         }
         for id in ids {
             self.publish_task(&(key.0.clone(), id));
@@ -233,9 +239,10 @@ impl Core {
             Err(Failure::dropped(Reason::ResourcesUnknown, message))
         };
         check("resources", &launch.executor.resources)?;
-        tasks.iter().try_for_each(|ReceivedTask { info, .. }| {
-            check(&format!("resources of task '{}'", info.task_id.value), &info.resources)
-        })
+        for ReceivedTask { info, .. } in tasks {
+            check(&format!("resources of task '{}'", info.task_id.value), &info.resources)?;
+        }
+        Ok(())
     }
 
     fn choose_target(&self, key: &ExecutorKey, launch: &ExecutorLaunch) -> Result<Target, Failure> {

@@ -2,8 +2,13 @@
 //! has no process.
 //!
 //! ```text
-//!  first group ─► Registering ──Started──► Subscribed ──last task ends, or SHUTDOWN──► Terminating ─► ended
-//!                 (tasks are queued)       (groups launch at once)                     (tasks are killed)
+//!  first group ─► Registering (tasks are queued)
+//!                      │ Started
+//!                      ▼
+//!                 Subscribed (groups launch at once)
+//!                      │ last task ends, or SHUTDOWN
+//!                      ▼
+//!                 Terminating (tasks are killed) ─► ended
 //! ```
 //!
 //! The pod's container holds the sandbox, the network and the persistent volumes. Delivering a task

@@ -40,7 +40,8 @@ impl Core {
         };
         let key: ExecutorKey = (framework_id.into(), (&executor.info().executor_id).into());
         if startup != Startup::Restart {
-            return self.output.persist(vec![Change::DeleteExecutor(key.0, key.1)]);
+            self.output.persist(vec![Change::DeleteExecutor(key.0, key.1)]);
+            return;
         }
         let container = executor.container();
         if container.as_str().is_empty()
@@ -62,11 +63,8 @@ impl Core {
             self.statistics.recovery_errors += 1;
             let message = "The agent could not recover the task after a restart: the checkpoint record of \
                  its executor is missing";
-            return self.fail_task(
-                now,
-                task,
-                &Failure::failed(Reason::ExecutorTerminated, message),
-            );
+            self.fail_task(now, task, &Failure::failed(Reason::ExecutorTerminated, message));
+            return;
         };
         let resources = self.tasks.get(task).map_or(&[][..], |task| &task.info().resources);
         self.executors.update(key, |executor| executor.adopt(task.1.clone(), resources));

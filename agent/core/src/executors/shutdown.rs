@@ -152,7 +152,10 @@ impl Core {
                 Failure::gone(Reason::ExecutorReregistrationTimeout, message)
             }
             ExecutorPhase::Subscribed => return,
-            ExecutorPhase::Terminating => return self.destroy_executor_container(key),
+            ExecutorPhase::Terminating => {
+                self.destroy_executor_container(key);
+                return;
+            }
         };
         self.fail_executor(key, failure);
     }

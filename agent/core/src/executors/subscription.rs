@@ -26,7 +26,8 @@ impl Core {
         if executor.is_terminating() || self.departure.has_begun() {
             // The executor is terminating, or the agent is leaving the cluster. Answer SUBSCRIBE
             // with SHUTDOWN, but do not restart the executor's shutdown grace period.
-            return self.send_event(key, event::Type::Shutdown, |_| {});
+            self.send_event(key, event::Type::Shutdown, |_| {});
+            return;
         }
         let is_first_since_start = executor.must_subscribe();
         if is_first_since_start {
@@ -54,7 +55,8 @@ impl Core {
             self.end_interrupted_launch(now, &task, reason, message);
         }
         if self.executors.get(key).is_some_and(Executor::is_unneeded) {
-            return self.shut_down_executor(now, key);
+            self.shut_down_executor(now, key);
+            return;
         }
         self.publish_executor(key);
         self.deliver_tasks(key);

@@ -167,8 +167,9 @@ impl Core {
                 // Ignore the error for a full backlog. The update stays unacknowledged, so the
                 // executor sends it again with its next SUBSCRIBE.
                 _ => {
-                    acknowledged +=
-                        usize::from(self.executor_update(now, key, update.status).is_ok())
+                    if self.executor_update(now, key, update.status).is_ok() {
+                        acknowledged += 1;
+                    }
                 }
             }
         }

@@ -21,7 +21,7 @@ impl Core {
             return;
         }
         let Some(id) = self.link.begin_registration() else { return };
-        let digest = self.link.takes_digests().then(|| self.task_digest()).flatten();
+        let digest = if self.link.takes_digests() { self.task_digest() } else { None };
         self.send_register(id, digest);
     }
 
@@ -98,7 +98,8 @@ impl Core {
 
     pub(super) fn handle_registered(&mut self, now: Now, id: LinkId, message: Registered) {
         if let Err(error) = self.identity.verify(&message) {
-            return self.close_link(id, error.to_string());
+            self.close_link(id, error.to_string());
+            return;
         }
         let stays_registered = self.departure.stays_registered();
         if stays_registered {

@@ -74,10 +74,10 @@ impl Core {
             return Err(OperationError::Host { message: shortage.clone() });
         }
         let resources = Resources::from_proto(&size.resources).unwrap_or_default();
-        self.operations
-            .unknown_resources(&resources)
-            .map(OperationError::UnknownResources)
-            .map_or(Ok(()), Err)
+        if let Some(unknown) = self.operations.unknown_resources(&resources) {
+            return Err(OperationError::UnknownResources(unknown));
+        }
+        Ok(())
     }
 
     fn resizable_task(&self, key: &TaskKey) -> Option<&Task> {

@@ -73,7 +73,7 @@ impl Core {
         for (victim, cause) in self.lending.choose_victims(now) {
             self.evict(now, &victim, &cause);
         }
-        let link = self.link.registered_id().filter(|_| self.departure.stays_registered());
+        let link = if self.departure.stays_registered() { self.link.registered_id() } else { None };
         self.lending.settle(now, link, &self.containers, &mut self.statistics, &mut self.output);
     }
 

@@ -206,7 +206,9 @@ impl Ledger {
             if entry.unproven > 0 || entry.is_revocable {
                 requested += entry.request.regular.cpus.thousandths();
             } else {
-                used.iter_mut().zip(&entry.history).for_each(|(sum, used)| *sum += used);
+                for (sum, sample) in used.iter_mut().zip(&entry.history) {
+                    *sum += sample;
+                }
             }
         }
         requested + used.into_iter().max().unwrap_or(0)
@@ -280,13 +282,16 @@ impl Ledger {
             entry.history.truncate(HISTORY - 1);
             entry.history.push_front(u32::try_from(thousandths).unwrap_or(u32::MAX).into());
             entry.unproven = entry.unproven.saturating_sub(1);
-            intervals.extend(entry.eviction.is_none().then(|| Interval {
-                container: id.clone(),
-                is_revocable: entry.is_revocable,
-                on_cpu_ns,
-                run_delay_ns: after.run_delay_ns.saturating_sub(before.run_delay_ns),
-                hit_limit: after.throttled_periods > before.throttled_periods,
-            }));
+
+            if entry.eviction.is_none() {
+                intervals.push(Interval {
+                    container: id.clone(),
+                    is_revocable: entry.is_revocable,
+                    on_cpu_ns,
+                    run_delay_ns: after.run_delay_ns.saturating_sub(before.run_delay_ns),
+                    hit_limit: after.throttled_periods > before.throttled_periods,
+                });
+            }
         }
         intervals
     }

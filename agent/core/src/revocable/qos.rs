@@ -102,7 +102,12 @@ impl Qos {
             .iter()
             .filter(|interval| interval.is_revocable && interval.on_cpu_ns >= ON_CPU_NS_MIN);
         let busiest = borrowers.max_by_key(|interval| interval.on_cpu_ns)?;
-        (delay > self.max_delay? && now.reached(self.paused_until_ns)).then(|| Experiment {
+
+        let is_due = delay > self.max_delay? && now.reached(self.paused_until_ns);
+        if !is_due {
+            return None;
+        }
+        Some(Experiment {
             delayed: delayed.container.clone(),
             delay,
             busiest_borrower: busiest.container.clone(),

@@ -20,7 +20,8 @@ impl Core {
         changes: Vec<Change>,
     ) {
         let Some(task) = self.tasks.get(key).filter(|task| !task.is_running()) else {
-            return self.output.persist(changes);
+            self.output.persist(changes);
+            return;
         };
         let killed = task.is_being_killed();
         self.update_task(key, |task| task.start_command(now, pid));
@@ -28,7 +29,8 @@ impl Core {
             // The task was killed during its launch, and its container is already being destroyed.
             // Do not report TASK_RUNNING.
             self.persist_task(key, changes);
-            return self.publish_task(key);
+            self.publish_task(key);
+            return;
         }
         self.report_running(now, key, changes);
         self.update_task(key, |task| task.supervise(now, Some(now.unix_ns)));
@@ -71,7 +73,8 @@ impl Core {
     ) {
         if kind == CheckKind::PreStop {
             // The task is stopped whether or not the command succeeded.
-            return self.send_sigterm(key);
+            self.send_sigterm(key);
+            return;
         }
         let action = self.update_task(key, |task| task.finish_check(now, kind, outcome));
         let Some(action) = action.flatten() else { return };

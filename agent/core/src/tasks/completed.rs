@@ -42,21 +42,29 @@ impl Core {
     /// framework are completed even while they shut down.
     pub(crate) fn list_completed(&self, now: Now, count: usize) -> Vec<CompletedTask> {
         let abandoned = self.tasks.iter().filter(|(_, task)| task.is_abandoned());
-        let mut bytes = 0;
-        abandoned
+        let records = abandoned
             .filter_map(|(key, _)| self.completed_record(now, key))
-            .chain(self.history.newest_first())
-            .take(count)
-            .take_while(|record| {
-                bytes += memory_of(record);
-                bytes <= HISTORY_BYTES_MAX
-            })
-            .map(|CompletedTaskRecord { framework_info, task_info, statuses, .. }| {
-                let v1::FrameworkInfo { id, user, .. } = framework_info.unwrap_or_default();
-                let framework_id = id.unwrap_or_default().value;
-                CompletedTask { framework_id, framework_user: user, task_info, statuses }
-            })
-            .collect()
+            .chain(self.history.newest_first());
+
+        let mut completed = Vec::new();
+        let mut bytes = 0;
+        for record in records.take(count) {
+            bytes += memory_of(&record);
+            if bytes > HISTORY_BYTES_MAX {
+                break;
+            }
+
+            let CompletedTaskRecord { framework_info, task_info, statuses, .. } = record;
+            let v1::FrameworkInfo { id, user, .. } = framework_info.unwrap_or_default();
+            let framework_id = id.unwrap_or_default().value;
+            completed.push(CompletedTask {
+                framework_id,
+                framework_user: user,
+                task_info,
+                statuses,
+            });
+        }
+        completed
     }
 }
 

@@ -19,12 +19,8 @@ impl Core {
     pub(crate) fn kill_requested(&mut self, now: Now, request: KillTask) {
         let key: TaskKey = (request.framework_id.into(), request.task_id.into());
         if self.tasks.contains(&key) {
-            return self.kill_task(
-                now,
-                &key,
-                grace_period(request.kill_policy),
-                KillCause::Requested,
-            );
+            self.kill_task(now, &key, grace_period(request.kill_policy), KillCause::Requested);
+            return;
         }
         let message = format!(
             "task '{}' cannot be killed: the agent does not know it; either the task has ended \
@@ -48,7 +44,9 @@ impl Core {
         cause: KillCause,
     ) {
         let Some(task) = self.tasks.live(key) else { return };
-        if let Some(executor) = task.executor_key(key).filter(|_| !task.is_command()) {
+        if let Some(executor) = task.executor_key(key)
+            && !task.is_command()
+        {
             self.kill_in_executor(now, &executor, key, grace, cause);
         } else if !task.is_being_killed() {
             self.kill_command(now, key, grace.unwrap_or_else(|| self.kill_grace(key)), cause);
@@ -67,7 +65,8 @@ impl Core {
             // destroying the container.
             self.persist_task(key, Vec::new());
             self.publish_task(key);
-            return self.destroy_task_container(key);
+            self.destroy_task_container(key);
+            return;
         }
         let has_killing_capability =
             self.frameworks.has_capability(&key.0, capability::Type::TaskKillingState);

@@ -30,7 +30,8 @@ impl Core {
         let (Some(mut task), Some(framework_id)) =
             (ReceivedTask::decode(&run.task_info), framework_id)
         else {
-            return self.skip_malformed(link, "received a malformed launch");
+            self.skip_malformed(link, "received a malformed launch");
+            return;
         };
         if let (Some(executor), None) = (&task.info.executor, &task.info.command) {
             let launch = ExecutorLaunch {
@@ -43,7 +44,8 @@ impl Core {
                 role: run.role,
                 secrets_error: run.secrets_error,
             };
-            return self.run_in_executor(now, launch, vec![task]);
+            self.run_in_executor(now, launch, vec![task]);
+            return;
         }
         allocate(&mut task.info.resources, &run.role);
         let key = (framework_id, TaskId::from(&task.info.task_id));
@@ -61,7 +63,8 @@ impl Core {
         let mut changes = vec![self.identity.last_launch_record()];
         if self.tasks.contains(&key) {
             self.statistics.launches_repeated += 1;
-            return self.output.persist(changes);
+            self.output.persist(changes);
+            return;
         }
         self.statistics.launches += 1;
         let validated = self
@@ -76,7 +79,8 @@ impl Core {
         let (user, resources) = match (validated, admitted) {
             (Ok(valid), Ok(())) => valid,
             (Err(failure), _) | (_, Err(failure)) => {
-                return self.reject_task(now, &key, task, framework, &failure, changes);
+                self.reject_task(now, &key, task, framework, &failure, changes);
+                return;
             }
         };
         let container = self.add_container(ContainerOwner::Task(key.clone()));
@@ -181,7 +185,8 @@ impl Core {
         let status = self.failure_status(now, key, failure);
         let owner = UpdateOwner { principal: self.frameworks.principal(&key.0), role: &role };
         if within_task_limit && self.updates.check_capacity(&key.0, owner).is_ok() {
-            return self.report(now, key, status, changes);
+            self.report(now, key, status, changes);
+            return;
         }
         // The framework has reached its limit of tasks or unacknowledged updates, so send this
         // rejection once without storing it. Otherwise a framework that never acknowledges could

@@ -52,14 +52,16 @@ impl Core {
             return;
         }
         if startup == Startup::NewAgent {
-            return self.output.persist(vec![Change::DeleteTask(key.0, key.1)]);
+            self.output.persist(vec![Change::DeleteTask(key.0, key.1)]);
+            return;
         }
         let role = task.top_level_role().clone();
         self.insert_task(key.clone(), task, self.descriptions.framework_or(&key.0, framework));
         if startup == Startup::Reboot && self.tasks.live(&key).is_some() {
             // The caller moves the task to the history, after the other tasks of its framework are
             // recovered.
-            return self.publish_task(&key);
+            self.publish_task(&key);
+            return;
         }
         let owner = UpdateOwner { principal: self.frameworks.principal(&key.0), role: &role };
         let invalid_updates = self.updates.recover(now, &key, owner, record.updates, updates);
@@ -139,7 +141,8 @@ impl Core {
         if task.is_being_killed() {
             // Send SIGTERM again, because the previous agent process may have stopped before it
             // sent the signal.
-            return self.send_sigterm(key);
+            self.send_sigterm(key);
+            return;
         }
         let started_unix_ns = task.start_time_unix_ns();
         if task.latest().is_none() {

@@ -164,6 +164,8 @@ fn without_data(info: &v1::TaskInfo) -> Option<v1::TaskInfo> {
     }
     let mut info = info.clone();
     info.data = None;
-    info.executor.iter_mut().for_each(|executor| executor.data = None);
+    if let Some(executor) = &mut info.executor {
+        executor.data = None;
+    }
     Some(info)
 }

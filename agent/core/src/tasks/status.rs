@@ -129,13 +129,16 @@ impl Core {
         limitation: &Limitation,
     ) -> v1::TaskStatus {
         let Limitation { reason, resources, .. } = limitation;
+        let exceeded = if *reason == Reason::ContainerPreempted {
+            None
+        } else {
+            Some(v1::TaskResourceLimitation {
+                resources: resources.clone(),
+                memory_limit_bytes: limitation.memory_limit_bytes,
+            })
+        };
         v1::TaskStatus {
-            limitation: (*reason != Reason::ContainerPreempted).then(|| {
-                v1::TaskResourceLimitation {
-                    resources: resources.clone(),
-                    memory_limit_bytes: limitation.memory_limit_bytes,
-                }
-            }),
+            limitation: exceeded,
             ..self.failure_status(now, key, &Failure::limited(limitation))
         }
     }

@@ -57,7 +57,7 @@ fn check_grace(task_grace: Option<f64>, first: Option<f64>, second: Option<f64>,
     // the deadline into the past, the container is destroyed at once.
     let mut elapsed_s: f64 = 1.0;
     world.transcript();
-    while world.transcript() != "destroy after 4" && world.transcript() != "destroy after 5" {
+    loop {
         elapsed_s += 0.5;
         assert!(elapsed_s < 100.0, "SIGKILL never followed");
         world.now = world.now.advanced(std::time::Duration::from_millis(500));

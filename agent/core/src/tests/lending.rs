@@ -79,7 +79,10 @@ fn reports_decreases_at_once_and_increases_every_fifteen_seconds() {
     assert!(!world.transcript().contains("lend"));
     let containers = ["a", "b"].map(|id| start(&mut world, id, "cpus:1"));
     assert!(world.transcript().contains("lend 1.9 cpus"));
-    containers.iter().for_each(|container| world.exited(container, 0));
+
+    for container in &containers {
+        world.exited(container, 0);
+    }
     world.advance(14.0);
     assert_eq!(world.transcript().matches("lend").count(), 1);
     world.advance(1.0);

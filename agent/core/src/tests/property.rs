@@ -313,7 +313,8 @@ impl Scenario {
                 && records.containers.is_empty()
                 && records.executors.is_empty()
             {
-                return self.check_settled();
+                self.check_settled();
+                return;
             }
         }
         panic!("left over: {:?}", self.world.records);

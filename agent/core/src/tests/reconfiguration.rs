@@ -35,7 +35,11 @@ fn detected_values_may_change() {
     let explicit = ["cpus", "rack"];
     for is_old_record in [false, true] {
         let mut world = joined(machine("cpus:4;mem:64;gpus:1", "rack:a;kernel:old", &explicit));
-        world.records.identity.as_mut().unwrap().explicit.take_if(|_| is_old_record);
+        let identity = world.records.identity.as_mut().unwrap();
+        if is_old_record {
+            identity.explicit = None;
+        }
+
         for (resources, attributes) in [
             ("cpus:4;mem:128;gpus:2;slots:1", "rack:a;kernel:new;ssd:1"),
             ("cpus:4;mem:32", "rack:a"),

@@ -225,7 +225,9 @@ impl Updates {
             inline.partition(|(_, status)| is_terminal(status.state()));
         let mut invalid = 0;
         for (number, status) in non_terminal.into_iter().chain(separate).chain(terminal) {
-            invalid += u64::from(!self.enqueue(now, key, owner, status, Position::NONE, number));
+            if !self.enqueue(now, key, owner, status, Position::NONE, number) {
+                invalid += 1;
+            }
         }
         invalid
     }

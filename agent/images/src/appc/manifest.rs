@@ -52,5 +52,6 @@ pub(super) fn parse(bytes: &[u8]) -> Result<ImageConfig, ManifestError> {
         working_dir: working_directory,
         ..ImageConfig::default()
     };
-    config.check().map(|()| config)
+    config.check()?;
+    Ok(config)
 }

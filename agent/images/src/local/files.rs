@@ -64,9 +64,13 @@ impl LocalFiles {
         // link after the check above.
         let source = open(CWD, &resolved, flags, ResolveFlags::NO_SYMLINKS);
         let source = source.map_err(LocalError::read(path))?;
-        let members = (!is_directory).then(|| list_members(&source)).transpose();
-        let members = members
-            .map_err(|error| LocalError::Archive { path: path.to_owned(), source: error.into() })?;
+
+        let archive_error = |error: UnpackError| LocalError::Archive {
+            path: path.to_owned(),
+            source: error.into(),
+        };
+        let members =
+            if is_directory { None } else { Some(list_members(&source).map_err(archive_error)?) };
         Ok(LocalFiles { path: path.to_owned(), source, members })
     }
 

@@ -121,7 +121,8 @@ impl DockerConfig {
             is_match.then_some((path.len(), entry))
         });
         let best = matching.max_by_key(|(length, _)| *length);
-        best.map_or(Ok(None), |(_, entry)| entry.credentials())
+        let Some((_, entry)) = best else { return Ok(None) };
+        entry.credentials()
     }
 }
 

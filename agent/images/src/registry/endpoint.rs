@@ -156,9 +156,10 @@ impl Endpoint {
                 request = request.headers(secret_headers.clone());
             }
             let response = self.execute(request).await?;
-            let location = response.headers().get(LOCATION);
-            let Some(location) = location.filter(|_| response.status().is_redirection()) else {
-                return Ok(response);
+
+            let location = match response.headers().get(LOCATION) {
+                Some(location) if response.status().is_redirection() => location,
+                _ => return Ok(response),
             };
             let target = location.to_str().ok().and_then(|location| url.join(location).ok());
             url = target.filter(|target| is_as_secure(target, &url)).ok_or(

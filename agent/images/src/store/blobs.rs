@@ -67,16 +67,17 @@ impl BlobFile {
 
     pub(crate) fn append(
         &mut self,
-        mut chunks: impl Iterator<Item = impl AsRef<[u8]>>,
+        chunks: impl Iterator<Item = impl AsRef<[u8]>>,
         mut space: SpaceGuard<'_>,
     ) -> Result<(), StoreError> {
         let mut hasher = self.take_hasher()?;
         let appended = self.open().and_then(|mut file| {
-            chunks.try_for_each(|chunk| {
+            for chunk in chunks {
                 space.take(chunk.as_ref().len() as u64)?;
                 hasher.update(chunk.as_ref());
-                file.write_all(chunk.as_ref())
-            })
+                file.write_all(chunk.as_ref())?;
+            }
+            Ok(())
         });
         appended.map_err(StoreError::io("write", &self.path))?;
         self.hasher = Some(hasher);

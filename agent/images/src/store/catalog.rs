@@ -95,7 +95,8 @@ impl ImageStore {
         if reference.digest.is_none() {
             index.move_tag(&reference.tag, &content.key, &mut batch);
         }
-        let ticket = (!batch.is_empty()).then(|| self.records.write_synced(batch)).transpose()?;
+
+        let ticket = if batch.is_empty() { None } else { Some(self.records.write_synced(batch)?) };
         Ok((Image::new(reference, content), ticket))
     }
 
@@ -157,17 +158,20 @@ impl Index {
         batch: &mut Batch,
     ) -> Arc<Content> {
         let is_new = !self.images.contains_key(&content.key);
-        for layer in content.layers.iter().filter(|_| is_new) {
-            let Some(entry) = self.layers.get_mut(&layer.chain_id) else { continue };
-            entry.is_durable = true;
-            let origins = entry.origins.clone();
-            let record =
-                LayerRecord { number: layer.number, size_bytes: layer.size_bytes, origins };
-            batch.add_put(LAYERS, layer.chain_id.to_string(), encode(&record));
+        if is_new {
+            for layer in &content.layers {
+                let Some(entry) = self.layers.get_mut(&layer.chain_id) else { continue };
+                entry.is_durable = true;
+                let origins = entry.origins.clone();
+                let record =
+                    LayerRecord { number: layer.number, size_bytes: layer.size_bytes, origins };
+                batch.add_put(LAYERS, layer.chain_id.to_string(), encode(&record));
+            }
+            for older in self.images_at(&content.key.location) {
+                older.successors = older.successors.saturating_add(1);
+            }
         }
-        for older in self.images_at(&content.key.location).filter(|_| is_new) {
-            older.successors = older.successors.saturating_add(1);
-        }
+
         let entry = self.images.entry(content.key.clone()).or_insert_with(|| ImageEntry {
             content,
             tags: Vec::new(),

@@ -77,8 +77,13 @@ impl ImageStore {
     /// failure.
     pub(crate) fn discard(&self, blobs: &[Origin], layers: &[Digest]) {
         let mut removal = Removal::new(self);
-        blobs.iter().for_each(|origin| removal.remove_blob(*origin));
-        layers.iter().for_each(|chain_id| removal.remove_layer(*chain_id));
+        for origin in blobs {
+            removal.remove_blob(*origin);
+        }
+        for chain_id in layers {
+            removal.remove_layer(*chain_id);
+        }
+
         if let Err(error) = removal.finish() {
             tracing::warn!(
                 error = &error as &dyn Error,

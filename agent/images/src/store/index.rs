@@ -57,7 +57,8 @@ pub(super) struct ImageEntry {
 
 impl ImageEntry {
     pub(super) fn mark_used(&mut self) {
-        (self.last_used_micros, self.successors) = (now_micros(), 0);
+        self.last_used_micros = now_micros();
+        self.successors = 0;
     }
 }
 

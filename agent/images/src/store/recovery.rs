@@ -132,12 +132,12 @@ impl Recovery<'_> {
         // The fields of a later version were dropped in decoding.
         let config_version = config_version.min(CONFIG_VERSION);
         let content = Arc::new(Content::new(key.clone(), config, config_version, accounts, layers));
-        let credentials = Vec::new();
+
         let entry = ImageEntry {
             content,
             tags,
             is_public,
-            credentials,
+            credentials: Vec::new(),
             last_used_micros: 0,
             successors: 0,
         };

@@ -74,8 +74,13 @@ impl Removal<'_> {
         let blobs = Vec::from_iter(blobs.map(|(origin, _)| *origin));
         let layers = layers.iter().filter(|(_, entry)| is_due(entry.last_used_micros));
         let layers = Vec::from_iter(layers.map(|(chain_id, _)| *chain_id));
-        blobs.into_iter().for_each(|origin| self.remove_blob(origin));
-        layers.into_iter().for_each(|chain_id| self.remove_layer(chain_id));
+
+        for origin in blobs {
+            self.remove_blob(origin);
+        }
+        for chain_id in layers {
+            self.remove_layer(chain_id);
+        }
     }
 
     /// Limits the RAM that the metadata of unused images takes, by removing images until the total
@@ -180,7 +185,9 @@ impl Removal<'_> {
         self.batch.add_delete(IMAGES, key.to_string());
         self.batch.add_delete(USES, key.to_string());
         self.removed.images += 1;
-        layers.into_iter().for_each(|chain_id| self.remove_layer(chain_id));
+        for chain_id in layers {
+            self.remove_layer(chain_id);
+        }
     }
 
     /// Removes a cached file. The caller must have checked that the file is not in use.
@@ -246,5 +253,9 @@ fn delete_directories(parent: &Path, directories: &[PathBuf]) -> Result<(), Stor
         count = directories.len(),
         "deleting unused image layers or cached directories"
     );
-    retired.into_iter().try_for_each(|partial| partial.map(drop))
+    for partial in retired {
+        // Dropping a temporary path deletes it.
+        drop(partial?);
+    }
+    Ok(())
 }

@@ -108,7 +108,10 @@ fn is_allowed(name: &[u8]) -> bool {
 
 /// Removes the extended attributes that came from an image.
 pub(super) fn clear_xattrs(file: impl AsFd) -> Result<(), Errno> {
-    xattr_names(&file)?.into_iter().try_for_each(|name| fremovexattr(&file, name))
+    for name in xattr_names(&file)? {
+        fremovexattr(&file, name)?;
+    }
+    Ok(())
 }
 
 fn xattr_names(file: impl AsFd) -> Result<Vec<Vec<u8>>, Errno> {

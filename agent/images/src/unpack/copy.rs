@@ -98,7 +98,11 @@ impl DirectoryCopy<'_> {
         } else {
             return Ok(());
         }
-        first.map_or(Ok(()), |first| fs::hard_link(to, first))
+
+        if let Some(first) = first {
+            fs::hard_link(to, first)?;
+        }
+        Ok(())
     }
 
     /// Skips holes, which do not count towards the size limit of a layer.

@@ -148,7 +148,10 @@ impl<'a> LayerWriter<'a> {
     }
 
     fn close_current_directory(&mut self) -> Result<(), Fault> {
-        Ok(self.current.take().map_or(Ok(()), Directory::close)?)
+        if let Some(directory) = self.current.take() {
+            directory.close()?;
+        }
+        Ok(())
     }
 
     /// Opens the directory `path`, following this layer's symbolic links and creating any

@@ -55,7 +55,8 @@ pub(crate) fn read_layer<T>(
         // as a truncated archive.
         producer.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
         let value = consumed?;
-        check_digest(diff_id, expected.diff_id.unwrap_or(diff_id)).map(|()| (value, diff_id))
+        check_digest(diff_id, expected.diff_id.unwrap_or(diff_id))?;
+        Ok((value, diff_id))
     })
 }
 
@@ -151,7 +152,8 @@ impl BufRead for Archive<'_> {
     fn fill_buf(&mut self) -> io::Result<&[u8]> {
         check_cancelled(self.cancellation)?;
         if self.position == self.chunk.len() {
-            (self.chunk, self.position) = (self.chunks.recv().unwrap_or_default(), 0);
+            self.chunk = self.chunks.recv().unwrap_or_default();
+            self.position = 0;
             self.hasher.update(&self.chunk);
         }
         Ok(&self.chunk[self.position..])

@@ -74,8 +74,10 @@ impl Generator {
     }
 
     fn entry(&mut self) -> Option<Entry> {
-        let parent = self.pick(EntryType::Directory).filter(|_| self.random.below(6) > 0);
-        let parent = parent.unwrap_or_default();
+        let parent = match self.pick(EntryType::Directory) {
+            Some(directory) if self.random.below(6) > 0 => directory,
+            _ => PathBuf::new(),
+        };
         let long = "long".repeat(40);
         let name = self.random.pick(&["a", "b", "c", "d", "e", "f", "with space", "ü", &long])?;
         let path = parent.join(name);
@@ -126,10 +128,11 @@ impl Generator {
         Some(file(directory.join(".wh..wh..opq").to_str()?, ""))
     }
 
-    fn with_xattrs(&mut self, entry: Entry) -> Entry {
-        (0..self.random.below(3)).fold(entry, |entry, _| {
-            entry.xattr(&format!("user.{}", self.random.below(4)), self.random.bytes(40))
-        })
+    fn with_xattrs(&mut self, mut entry: Entry) -> Entry {
+        for _ in 0..self.random.below(3) {
+            entry = entry.xattr(&format!("user.{}", self.random.below(4)), self.random.bytes(40));
+        }
+        entry
     }
 
     fn pick(&mut self, kind: EntryType) -> Option<PathBuf> {

@@ -178,7 +178,8 @@ async fn runs_the_credential_helpers_of_the_agent_but_not_of_a_task() {
         let mut child = Command::new(env::current_exe().unwrap());
         child.args(["--exact", "--nocapture", std::thread::current().name().unwrap()]);
         let output = run(child.env(IS_CHILD, "1").env("PATH", agent.path("bin")));
-        return assert!(String::from_utf8_lossy(&output).contains("1 passed"));
+        assert!(String::from_utf8_lossy(&output).contains("1 passed"));
+        return;
     }
     let known = Registry::start();
     let unknown = Registry::start_on(FOREIGN);

@@ -172,7 +172,10 @@ impl Random {
     }
 
     pub fn pick<T: Clone>(&mut self, items: &[T]) -> Option<T> {
-        (!items.is_empty()).then(|| items[self.below(items.len())].clone())
+        if items.is_empty() {
+            return None;
+        }
+        Some(items[self.below(items.len())].clone())
     }
 
     /// Returns bytes that do not compress.

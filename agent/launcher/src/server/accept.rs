@@ -49,7 +49,8 @@ impl Server {
                     self.log_limited(format_args!(
                         "cannot accept a connection, will retry shortly: {error}"
                     ));
-                    return self.pause_accepting();
+                    self.pause_accepting();
+                    return;
                 }
             };
             mezzo_fault_points::hit!("launcher.accept");
@@ -63,7 +64,8 @@ impl Server {
             let refused = format_args!(
                 "refused a connection of user {peer:?}: only the launcher's own user may connect"
             );
-            return self.log_limited(refused);
+            self.log_limited(refused);
+            return;
         }
         let is_connection = |source: &&Source| matches!(source, Source::Connection(_));
         let connections = self.sources.values().filter(is_connection).count();
@@ -72,7 +74,8 @@ impl Server {
                 let refused = format_args!(
                     "refused a connection: the limit of {MAX_CONNECTIONS} connections is reached"
                 );
-                return self.log_limited(refused);
+                self.log_limited(refused);
+                return;
             }
             self.log_limited(format_args!(
                 "closed a connection that sent no request: too many connections"

@@ -190,7 +190,9 @@ impl<'a> Setup<'a> {
     }
 
     pub fn run_as(&mut self, uid: u32, gid: u32, groups: Vec<u32>) {
-        (self.spec.uid, self.spec.gid, self.spec.groups) = (uid, gid, groups);
+        self.spec.uid = uid;
+        self.spec.gid = gid;
+        self.spec.groups = groups;
     }
 
     pub fn exit_path(fixture: &Fixture, id: &str) -> PathBuf {

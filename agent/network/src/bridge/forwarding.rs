@@ -52,9 +52,10 @@ impl Family {
 
     /// Fails if the host does not forward this family.
     pub(super) fn check(self) -> Result<(), NetworkError> {
-        self.is_enabled()?
-            .then_some(())
-            .ok_or(NetworkError::ForwardingDisabled { sysctl: self.sysctl })
+        if !self.is_enabled()? {
+            return Err(NetworkError::ForwardingDisabled { sysctl: self.sysctl });
+        }
+        Ok(())
     }
 
     pub(super) fn setting(self, link: &str) -> String {

@@ -21,7 +21,8 @@ impl Health {
     pub(super) fn record(&mut self, fault: Option<String>) -> bool {
         self.consecutive_failures =
             if fault.is_some() { self.consecutive_failures.saturating_add(1) } else { 0 };
-        let problem = fault.filter(|_| self.consecutive_failures >= FAILURES_MIN);
+
+        let problem = if self.consecutive_failures >= FAILURES_MIN { fault } else { None };
         let is_changed = problem != self.problem;
         self.problem = problem;
         is_changed

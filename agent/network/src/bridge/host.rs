@@ -106,7 +106,9 @@ impl Bridge {
             self.transit.lock().enable_forwarding(family)?;
         }
         let probe = log_failure(Probe::create(gateway, &Lease::for_probe(subnets))).map(Arc::new);
-        if let Some(probe) = probe.as_ref().filter(|_| self.services.has_dns()) {
+        if let Some(probe) = &probe
+            && self.services.has_dns()
+        {
             // The first container may need the detour. The monitor reports a failure if it lasts.
             probe.check_dns(|| rules.add_dns_detour()).ok();
         }

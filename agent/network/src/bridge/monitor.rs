@@ -121,7 +121,9 @@ impl Events {
     fn subscribe(protocol: isize, groups: &[u32]) -> io::Result<Self> {
         let mut socket = Socket::new(protocol)?;
         socket.bind_auto()?;
-        groups.iter().try_for_each(|group| socket.add_membership(*group))?;
+        for group in groups {
+            socket.add_membership(*group)?;
+        }
         socket.set_non_blocking(true)?;
         #[expect(deprecated, reason = "the replacement is unsafe; the socket owns its descriptor")]
         let socket = AsyncFd::with_interest(socket, Interest::READABLE)?;

@@ -38,16 +38,14 @@ impl Lease {
     }
 
     pub(crate) fn attachment(&self) -> Attachment {
-        let addresses = self.addresses().collect();
-        let ports = self.mappings().copied().collect();
         let gateway = self.subnets.gateway_v4().into();
         let is_cluster = self.access.is_some();
         Attachment {
             interfaces: vec![Interface {
                 network: if is_cluster { CLUSTER } else { BRIDGE }.to_owned(),
-                addresses,
+                addresses: self.addresses().collect(),
                 gateway: Some(gateway),
-                ports,
+                ports: self.mappings().copied().collect(),
                 is_cluster,
             }],
             dns: Dns { nameservers: vec![gateway], ..Dns::default() },

@@ -75,7 +75,8 @@ impl Probe {
         if self.is_reachable_from_host() {
             log_failure(add_detour());
         }
-        self.reaches_dns()?.then_some(()).ok_or(NetworkError::DnsBlocked)
+
+        if self.reaches_dns()? { Ok(()) } else { Err(NetworkError::DnsBlocked) }
     }
 
     /// Returns whether the host may send a packet to a container that is not a reply.

@@ -196,8 +196,12 @@ impl Rules {
 /// Deletes the tables of `gateway`, except for an [`OwnedTable`].
 pub(super) fn delete_tables(gateway: Gateway) -> io::Result<()> {
     let mut nftables = Nftables::open()?;
-    let mut tables = nftables.tables()?.into_iter().filter(|table| table.name == gateway.name());
-    tables.try_for_each(|table| nftables.delete(&table))
+    for table in nftables.tables()? {
+        if table.name == gateway.name() {
+            nftables.delete(&table)?;
+        }
+    }
+    Ok(())
 }
 
 /// Deletes the tables that a saved ruleset has brought back for networks that no longer exist.

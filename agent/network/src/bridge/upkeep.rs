@@ -68,7 +68,9 @@ impl Bridge {
                 table = host.gateway.name(),
                 "restored the nftables rules that another program had changed"
             );
-            pool.leases().try_for_each(|lease| self.conntrack.forget_udp_flows(lease))?;
+            for lease in pool.leases() {
+                self.conntrack.forget_udp_flows(lease)?;
+            }
         }
         Ok(())
     }
@@ -99,7 +101,8 @@ impl Bridge {
             Some(host) => (host.probe.clone(), host.subnets),
             None => return Ok(()),
         };
-        let setting = Family::all_of(subnets).try_for_each(Family::check);
+
+        let setting = Result::from_iter(Family::all_of(subnets).map(Family::check));
         let Some(probe) = probe else { return setting };
         let add_detour = || match &mut self.state.lock().host {
             Some(host) => host.rules.add_dns_detour(),

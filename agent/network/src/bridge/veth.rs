@@ -40,9 +40,11 @@ pub(super) fn create(
     let [name, ifb_name] = gateway.link_names(lease.number);
     let links = &mut Links::open().map_err(failed_to("open a netlink socket"))?;
     // In a nearly full pool, the links of the previous lease may still exist.
-    existing(links, gateway, lease.number)
-        .and_then(|indexes| indexes.into_iter().try_for_each(|index| links.delete(index)))
-        .map_err(failed_to("delete the links of an ended container"))?;
+    let action = "delete the links of an ended container";
+    for index in existing(links, gateway, lease.number).map_err(failed_to(action))? {
+        links.delete(index).map_err(failed_to(action))?;
+    }
+
     let index = links
         .add(&name, &attributes(lease, namespace, mtu))
         .map_err(failed_to("create a veth pair"))?;

@@ -116,13 +116,11 @@ impl Definition {
         membership: &Membership,
         bandwidth: Bandwidth,
     ) -> Result<Map<String, Value>, NetworkError> {
+        let port_mappings = (!membership.ports.is_empty()).then(|| json!(membership.ports));
+
         let mut config = Map::new();
         for (capability, plugin, value) in [
-            (
-                "portMappings",
-                "portmap",
-                (!membership.ports.is_empty()).then(|| json!(membership.ports)),
-            ),
+            ("portMappings", "portmap", port_mappings),
             ("bandwidth", "bandwidth", bandwidth_config(bandwidth)),
         ] {
             let Some(value) = value else { continue };

@@ -67,8 +67,10 @@ impl Attributes {
 
     pub(crate) fn with_list(self, kind: u16, items: impl IntoIterator<Item = Self>) -> Self {
         const LIST_ITEM: u16 = 1;
-        let list =
-            items.into_iter().fold(Self::new(), |list, item| list.with_nested(LIST_ITEM, &item));
+        let mut list = Self::new();
+        for item in items {
+            list = list.with_nested(LIST_ITEM, &item);
+        }
         self.with_nested(kind, &list)
     }
 

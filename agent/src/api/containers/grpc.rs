@@ -279,10 +279,8 @@ impl From<Event> for Outgoing {
                     Some(status) => (status >> 8) & 0xff,
                     None => 1,
                 };
-                Outgoing::Exited(Exited {
-                    code,
-                    message: message.filter(|_| code != 0).unwrap_or_default(),
-                })
+                let message = if code == 0 { String::new() } else { message.unwrap_or_default() };
+                Outgoing::Exited(Exited { code, message })
             }
         }
     }

@@ -161,9 +161,9 @@ impl ContainerApi {
         parent.check_services(caller)?;
         // The container of an ended task exists until it has been destroyed.
         let has_ended = *parent.stage.borrow() == TaskStage::Ended;
-        let message = match self.nested.containerizer.container(&parent.id).filter(|_| !has_ended) {
-            Some(container) if container.process.is_some() => return Ok(()),
-            Some(container) if container.demand.is_pod => {
+        let message = match self.nested.containerizer.container(&parent.id) {
+            Some(container) if !has_ended && container.process.is_some() => return Ok(()),
+            Some(container) if !has_ended && container.demand.is_pod => {
                 "a pod has no process; use one of its tasks as the parent"
             }
             _ => "the parent container is not running",

@@ -161,14 +161,21 @@ impl ContainerApi {
         replay: bool,
     ) -> Result<Events, HttpError> {
         target.stage.clone().wait_for(|stage| *stage != TaskStage::Launching).await.ok();
-        let (files, Target { id, owner, .. }) = (self.files.clone(), target.clone());
+
+        let files = self.files.clone();
+        let Target { id, owner, .. } = target.clone();
         let find =
             move || files.find_run(&owner.framework.into(), &owner.executor.into(), Some(id));
         let sandbox = self.files.threads.of(caller).run(find).await.ok().flatten();
         let is_session = target.entry.as_ref().is_some_and(|entry| entry.record.is_session);
-        let sandbox = sandbox.filter(|_| !is_session).ok_or_else(|| {
-            HttpError::new(StatusCode::CONFLICT, "the container has no log files to attach to")
-        })?;
+        let sandbox = match sandbox {
+            Some(sandbox) if !is_session => sandbox,
+            _ => {
+                let message = "the container has no log files to attach to";
+                return Err(HttpError::new(StatusCode::CONFLICT, message));
+            }
+        };
+
         let follow = |name| {
             self.files.follow_output(caller, sandbox.clone(), name, replay, target.stage.clone())
         };

@@ -67,12 +67,16 @@ fn fixture(setup: Setup, agents: u32) -> Result<Fixture> {
                 .flat_map(|role| (0..BRANCHES).map(move |index| format!("{role}/r{index}")))
                 .collect();
         }
+        if level > 1 && setup != Setup::Nested {
+            continue;
+        }
+
         // Each role is guaranteed half of its share of the 24 CPUs per agent, and limited to twice
         // that share.
         let cpus = |per_agent: u32| {
             [(ResourceName::CPUS, Scalar::from_units(per_agent * agents / BRANCHES.pow(level)))]
         };
-        for role in roles.iter().filter(|_| level == 1 || setup == Setup::Nested) {
+        for role in &roles {
             let quota = Quota {
                 guarantees: cpus(12).into_iter().collect(),
                 limits: cpus(48).into(),
@@ -89,8 +93,10 @@ fn fixture(setup: Setup, agents: u32) -> Result<Fixture> {
     }
     fixture.add_agents(agents as usize, |_| machine.clone());
     let pool = Resources::parse("cpus:24;mem:4096", "*")?.map(|resource| resource.revocable = true);
-    for agent in fixture.agents.iter().filter(|_| setup == Setup::Nested) {
-        fixture.allocator.set_revocable(now, agent, pool.clone());
+    if setup == Setup::Nested {
+        for agent in &fixture.agents {
+            fixture.allocator.set_revocable(now, agent, pool.clone());
+        }
     }
     Ok(fixture)
 }

@@ -27,7 +27,8 @@ pub(crate) fn select(global: &mut Global, matches: &ArgMatches) -> Result<(), Fa
     let context = overrides.or(stored.get(&name)?.clone());
     global.identity = context.identity();
     global.master = context.master.ok_or_else(|| no_master(&name))?;
-    (global.default_role, global.default_user) = (context.role, context.user);
+    global.default_role = context.role;
+    global.default_user = context.user;
     global.context = Some(name);
     global.ignores_scheduler_address =
         scheduler_rank(matches).is_some_and(|scheduler| scheduler < rank("context"));
@@ -49,8 +50,8 @@ pub(super) fn no_master(name: &ContextName) -> Failure {
 /// Returns the connection settings whose source has at least the rank `lowest`.
 pub(super) fn given(matches: &ArgMatches, lowest: ValueSource) -> Context {
     let counts = |id| matches.value_source(id) >= Some(lowest);
-    let text = |id| matches.get_one(id).cloned().filter(|_| counts(id));
-    let path = |id| matches.get_one(id).cloned().filter(|_| counts(id));
+    let text = |id| if counts(id) { matches.get_one(id).cloned() } else { None };
+    let path = |id| if counts(id) { matches.get_one(id).cloned() } else { None };
     Context {
         master: text("master"),
         credential: path("credential"),

@@ -74,7 +74,10 @@ impl Context {
     /// three in `base`, so that the client does not present two principals.
     pub(super) fn or(self, mut base: Context) -> Context {
         if self.credential.is_some() || self.token.is_some() || self.tls_cert.is_some() {
-            (base.credential, base.token, base.tls_cert, base.tls_key) = (None, None, None, None);
+            base.credential = None;
+            base.token = None;
+            base.tls_cert = None;
+            base.tls_key = None;
         }
         Context {
             master: self.master.or(base.master),

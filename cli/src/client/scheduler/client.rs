@@ -82,7 +82,7 @@ impl Client {
         url: Option<Uri>,
     ) -> Result<Client, Failure> {
         let identity = global.identity()?;
-        let url = url.filter(|_| !global.ignores_scheduler_address);
+        let url = if global.ignores_scheduler_address { None } else { url };
         let location = RefCell::new(Location::find(kind, url.as_ref(), global, &identity).await?);
         Ok(Client { global: global.clone(), kind, url, identity, location })
     }

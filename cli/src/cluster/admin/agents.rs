@@ -52,7 +52,7 @@ pub(crate) async fn drain(global: &Global, arguments: DrainArguments) -> Result<
         agent_id,
         max_grace_period: max_grace.and_then(|grace| grace.try_into().ok()),
         mark_gone: Some(mark_gone),
-        move_timeout: deadline.try_into().ok().filter(|_| graceful),
+        move_timeout: if graceful { deadline.try_into().ok() } else { None },
     };
     master.invoke(Call { drain_agent: Some(drain), ..call_of(call::Type::DrainAgent) }).await?;
     note(&format!("agent {id} is draining; `mezzo agents` shows when it is drained"));

@@ -167,8 +167,13 @@ impl ConfigDir {
 
     /// Deletes the files of `node`. The record goes last, so that the command can be repeated.
     pub(super) fn erase(&self, node: &Node) -> Result<(), Failure> {
-        node.holders().try_for_each(|holder| remove(self.identity(holder).path()))?;
-        node.daemons().try_for_each(|daemon| remove(&self.settings_path(daemon)))?;
+        for holder in node.holders() {
+            remove(self.identity(holder).path())?;
+        }
+        for daemon in node.daemons() {
+            remove(&self.settings_path(daemon))?;
+        }
+
         // A failed `mezzo cluster add-router` leaves these files, although `node` has no router.
         remove(self.identity(Holder::Router).path())?;
         remove(&self.settings_path(Daemon::Router))?;
@@ -274,7 +279,10 @@ pub(super) fn change_owner(directory: &Path, user: &str) -> io::Result<()> {
     let unknown = || io::Error::other(format!("the user '{user}' does not exist"));
     let User { uid, gid, .. } = User::from_name(user)?.ok_or_else(unknown)?;
     let change = |path: &Path| lchown(path, Some(uid.as_raw()), Some(gid.as_raw()));
-    fs::read_dir(directory)?.try_for_each(|entry| change(&entry?.path()))?;
+
+    for entry in fs::read_dir(directory)? {
+        change(&entry?.path())?;
+    }
     change(directory)
 }
 

@@ -71,7 +71,9 @@ impl Daemon {
         match self {
             Self::Master => {
                 own.push(("port", node.master_port.to_string()));
-                own.extend((!peers.is_empty()).then(|| ("join", peers.join(","))));
+                if !peers.is_empty() {
+                    own.push(("join", peers.join(",")));
+                }
             }
             Self::Apps => {
                 // The apps in the group /ROLE then run in the role of the developers who manage

@@ -144,7 +144,9 @@ impl Process {
                 status = child.wait() => break status,
                 // A daemon prints nothing but its `ready` line.
                 Ok(Some(_)) = lines.next_line() => {
-                    let _ = self.ready.take().map(|ready| ready.send(()));
+                    if let Some(ready) = self.ready.take() {
+                        let _ = ready.send(());
+                    }
                 }
                 Some(received) = notification => received?,
                 _ = hangups.recv() => send(&child, Signal::SIGHUP),

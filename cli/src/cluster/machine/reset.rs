@@ -91,11 +91,10 @@ impl Reset {
         let node = &self.record.node;
         let path = self.arguments.config_dir.display();
         print_text(&format!("This machine is {node}. A reset:\n"))?;
-        print_text(match self.is_last_master() {
-            true => {
-                "  - DESTROYS THE CLUSTER, with its apps, services, users and certificate authority\n"
-            }
-            false => "  - removes this machine from the cluster\n",
+        print_text(if self.is_last_master() {
+            "  - DESTROYS THE CLUSTER, with its apps, services, users and certificate authority\n"
+        } else {
+            "  - removes this machine from the cluster\n"
         })?;
         print_text(&format!("  - deletes the keys, ACLs and generated settings in {path}\n"))?;
         self.run_step(Step::Describe).await
@@ -132,7 +131,9 @@ impl Reset {
         let stopped = self.config.lock.take_over();
         stopped.map_err(|error| Failure::from_error("could not stop the daemons", &error))?;
         if self.has_units {
-            self.record.node.daemons().try_for_each(systemd::stop)?;
+            for daemon in self.record.node.daemons() {
+                systemd::stop(daemon)?;
+            }
         }
         self.run_step(Step::EndTasks).await?;
         self.save(ResetStage::Stopped)

@@ -43,8 +43,12 @@ impl Step {
         let mut line = vec!["cluster".to_owned(), "reset-step".to_owned()];
         line.extend(self.to_possible_value().map(|step| step.get_name().to_owned()));
         line.push(format!("--max-grace={}ms", flags.max_grace.as_millis()));
-        line.extend(flags.delete_volumes.then(|| "--delete-volumes".to_owned()));
-        line.extend(flags.force.then(|| "--force".to_owned()));
+        if flags.delete_volumes {
+            line.push("--delete-volumes".to_owned());
+        }
+        if flags.force {
+            line.push("--force".to_owned());
+        }
         line
     }
 }

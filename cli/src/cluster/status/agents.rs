@@ -89,12 +89,14 @@ fn blocked_ports(list: &GetAgents) -> Option<Finding> {
         let info = &agent.agent_info;
         tally.add("blocked", &format!("{}:{}", info.hostname, info.port()));
     }
-    tally.has("blocked").then(|| {
-        Check("agent-ports").warning(
-            format!("{tally}, so the leader notices the loss of these machines late"),
-            "open these ports for the masters; the leader checks them again every minute",
-        )
-    })
+    if !tally.has("blocked") {
+        return None;
+    }
+
+    Some(Check("agent-ports").warning(
+        format!("{tally}, so the leader notices the loss of these machines late"),
+        "open these ports for the masters; the leader checks them again every minute",
+    ))
 }
 
 #[cfg(test)]

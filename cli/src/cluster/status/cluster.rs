@@ -87,9 +87,13 @@ pub(super) fn resources(list: &GetAgents, conditions: &Conditions<'_>) -> Findin
         let active = list.agents.iter().filter(|agent| {
             agent_state(agent) == "active" && conditions.of_agent(&agent.agent_info).is_none()
         });
-        let (allocated, total) = active.fold((0.0, 0.0), |(allocated, total), agent| {
-            (allocated + of(&agent.allocated_resources), total + of(&agent.total_resources))
-        });
+        let mut allocated = 0.0;
+        let mut total = 0.0;
+        for agent in active {
+            allocated += of(&agent.allocated_resources);
+            total += of(&agent.total_resources);
+        }
+
         let rounded = |value: f64| amount((value / divisor * 10.0).round() / 10.0);
         (total > 0.0).then(|| format!("{} of {} {unit}", rounded(allocated), rounded(total)))
     });

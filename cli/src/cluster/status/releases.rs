@@ -23,12 +23,14 @@ pub(super) fn finding(masters: &ListMastersResponse, agents: &GetAgents) -> Opti
             tally.add(DIFFERENT, &format!("agent {}", agent.agent_info.hostname));
         }
     }
-    tally.has(DIFFERENT).then(|| {
-        Check("releases").warning(
-            format!("the leader runs {release}; {tally}"),
-            "finish the upgrade before you use new features",
-        )
-    })
+    if !tally.has(DIFFERENT) {
+        return None;
+    }
+
+    Some(Check("releases").warning(
+        format!("the leader runs {release}; {tally}"),
+        "finish the upgrade before you use new features",
+    ))
 }
 
 #[cfg(test)]

@@ -71,7 +71,10 @@ pub(super) async fn services(
     let check = Check("services");
     let summarize = |statuses: &[ServiceStatus]| {
         let mut tally = Tally::new(&[]);
-        statuses.iter().for_each(|status| tally.add(&status.state.to_string(), &status.name));
+        for status in statuses {
+            tally.add(&status.state.to_string(), &status.name);
+        }
+
         match service_problems(statuses) {
             Some(problems) => check.warning(
                 format!("{tally}; {problems}"),

@@ -62,7 +62,11 @@ impl Owner {
     }
 
     fn from_service(volume: &Volume, service: &ServiceStatus) -> Option<Self> {
-        let (instance, _) = volume.id.split_once('#').filter(|_| service.role == volume.role)?;
+        if service.role != volume.role {
+            return None;
+        }
+
+        let (instance, _) = volume.id.split_once('#')?;
         let node = service.nodes.iter().find(|node| node.id.as_deref() == Some(instance))?;
         Some(Owner::Node {
             service: service.name.clone(),

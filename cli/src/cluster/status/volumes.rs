@@ -144,7 +144,9 @@ impl Usage {
         }
         if !self.silent_hosts.is_empty() {
             let mut tally = Tally::new(&["silent"]);
-            self.silent_hosts.iter().for_each(|host| tally.add("silent", host));
+            for host in &self.silent_hosts {
+                tally.add("silent", host);
+            }
             findings.push(CHECK.skipped(format!("the usage on some agents is unknown: {tally}")));
         }
         if findings.is_empty() {

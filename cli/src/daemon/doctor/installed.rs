@@ -25,7 +25,10 @@ pub(super) async fn check(config_dir: &Path) -> Vec<Finding> {
             let remedy = format!("correct {files}, or the file that the setting names");
             vec![Check("settings").failed(Level::Error, &failure, &remedy)]
         });
-        findings.iter_mut().for_each(|finding| finding.daemon = Some(daemon.name().to_owned()));
+
+        for finding in &mut findings {
+            finding.daemon = Some(daemon.name().to_owned());
+        }
         all.extend(findings);
     }
     all

@@ -49,9 +49,15 @@ impl DiskUsage {
     /// Returns the statistics of a running task's container, which the tasks of a custom executor
     /// share.
     pub(super) fn of(&self, task: &Task) -> Option<&ResourceStatistics> {
-        let executor = task.executor_id.as_ref().filter(|_| !task.in_pod());
-        let executor = executor.map_or(&task.task_id.value, |id| &id.value);
+        if task.state() != TaskState::TaskRunning {
+            return None;
+        }
+
+        let executor = match &task.executor_id {
+            Some(id) if !task.in_pod() => &id.value,
+            _ => &task.task_id.value,
+        };
         let key = [&task.agent_id.value, &task.framework_id.value, executor].map(String::clone);
-        self.0.get(&key).filter(|_| task.state() == TaskState::TaskRunning)
+        self.0.get(&key)
     }
 }

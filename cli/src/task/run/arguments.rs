@@ -233,7 +233,10 @@ impl RunArguments {
         task = self.container.apply(task);
         task = self.network.apply(task);
         task = self.input.apply(task);
-        if let Some(user) = self.user.as_ref().filter(|_| self.container.image.is_some()) {
+
+        if let Some(user) = &self.user
+            && self.container.image.is_some()
+        {
             task = task.user(user);
         }
         if self.cpus.is_none() {

@@ -57,9 +57,17 @@ impl Batch {
                 last_status: None,
             })
             .collect();
-        let placement = Placement::new(constraints);
-        let rejections = Rejections::default();
-        Batch { entries, by_id, waiting, unfinished, demand, placement, problems, rejections }
+
+        Batch {
+            entries,
+            by_id,
+            waiting,
+            unfinished,
+            demand,
+            placement: Placement::new(constraints),
+            problems,
+            rejections: Rejections::default(),
+        }
     }
 
     /// Returns whether one of the tasks has this id.
@@ -86,7 +94,7 @@ impl Batch {
 
     /// Returns the agent that has the task's sandbox, once that agent has reported on the task.
     pub(crate) fn sandbox_agent(&self, index: usize) -> Option<v1::AgentId> {
-        self.agent_id(index).filter(|_| self.entries[index].has_sandbox)
+        if self.entries[index].has_sandbox { self.agent_id(index) } else { None }
     }
 
     /// Returns the ended tasks that have a status, each with its last status.
@@ -202,9 +210,12 @@ impl Batch {
         let mut transition = entry.phase.update(status);
         // The agent drops a revocable task if the lent resources were taken back after the offer.
         if entry.task.is_revocable() && status.reason() == Reason::ResourcesUnknown {
-            (entry.phase, transition) = (Phase::Waiting, Transition::NeverRan);
+            entry.phase = Phase::Waiting;
+            transition = Transition::NeverRan;
         }
-        if let Some(agent) = entry.agent.as_ref().filter(|_| !entry.phase.is_active()) {
+        if let Some(agent) = &entry.agent
+            && !entry.phase.is_active()
+        {
             self.placement.remove(agent);
         }
         if transition == Transition::NeverRan {

@@ -77,9 +77,10 @@ impl ContainerArguments {
         if self.read_only {
             image = image.read_only();
         }
-        task.image(
-            self.docker_option.iter().fold(image, |image, (name, value)| image.option(name, value)),
-        )
+        for (name, value) in &self.docker_option {
+            image = image.option(name, value);
+        }
+        task.image(image)
     }
 
     /// Refuses a local file as a volume.

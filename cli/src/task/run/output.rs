@@ -62,7 +62,9 @@ impl Output {
                     Err(CopyError::Missing(_)) if !has_run => {}
                     // Ignore a full channel. It means that the copy of the other stream (stdout or
                     // stderr) has already reported a closed pipe, and one notification is enough.
-                    Err(CopyError::ReaderGone) => drop(gone_sender.try_send(())),
+                    Err(CopyError::ReaderGone) => {
+                        let _ = gone_sender.try_send(());
+                    }
                     Err(CopyError::Write(error)) => {
                         warn(&format!("could not print {path}: {error}"))
                     }

@@ -81,7 +81,7 @@ impl<'r> Runner<'r> {
             framework,
             has_waiting_labels: false,
             stated_demand: StatedDemand::new(arguments.role(global), arguments.preempt),
-            gangs: arguments.gang.then(|| gang::submit(&calls, &batch)),
+            gangs: if arguments.gang { Some(gang::submit(&calls, &batch)) } else { None },
             calls,
             events,
             interrupts,
@@ -216,10 +216,13 @@ impl<'r> Runner<'r> {
             ),
             None => self.batch.explain_wait(),
         };
-        if let Some(problem) = problem.as_ref().filter(|_| self.gangs.is_some()) {
+        if let Some(problem) = &problem
+            && self.gangs.is_some()
+        {
             text.push_str(&format!("\n  on at least one agent, {problem}"));
         }
-        // Ignore the error: the user may be allowed to launch tasks but not to list agents.
+
+        // Ignore errors from listing the agents: the user may only be allowed to launch tasks.
         if self.arguments.revocable {
             text.push_str(
                 "\n  only agents with --lend have revocable resources; see LENT in `mezzo agents`",
@@ -246,9 +249,11 @@ impl<'r> Runner<'r> {
     }
 
     fn suppressed_roles(&self) -> Vec<String> {
-        Vec::from_iter(
-            (!self.batch.is_waiting()).then(|| self.arguments.role(self.global).to_owned()),
-        )
+        if self.batch.is_waiting() {
+            Vec::new()
+        } else {
+            vec![self.arguments.role(self.global).to_owned()]
+        }
     }
 
     /// Returns the resources of one task; all tasks of a run need the same.

@@ -29,7 +29,8 @@ const MODE_MASK: u32 = 0o022;
 /// Returns the name that `source` gets in a directory. As in `cp -r`, `site/.` has no name: only
 /// its contents are copied.
 pub(crate) fn name_of_copy(source: &Path) -> Option<&OsStr> {
-    source.file_name().filter(|_| source.to_string_lossy().rsplit(is_separator).next() != Some("."))
+    let ends_with_dot = source.to_string_lossy().rsplit(is_separator).next() == Some(".");
+    if ends_with_dot { None } else { source.file_name() }
 }
 
 /// Copies `from` into the task's directory `path`, or to `path` if that is not a directory.
@@ -103,9 +104,13 @@ async fn exchange<T: Send + 'static, E: Send + 'static>(
     let (near, far) = tokio::io::duplex(CHUNK_BYTES);
     let local = tokio::task::spawn_blocking(|| {
         let mut pipe = Pipe(far);
-        // The task's side can still fail after its last byte, so keep the session open until its
-        // end. Reading from memory cannot fail.
-        work(&mut pipe).inspect(|_| drop(io::copy(&mut pipe, &mut io::sink())))
+        let outcome = work(&mut pipe);
+        if outcome.is_ok() {
+            // The task's side can still fail after its last byte, so keep the session open until
+            // its end. Reading from memory cannot fail.
+            let _ = io::copy(&mut pipe, &mut io::sink());
+        }
+        outcome
     });
     let (from, to) = tokio::io::split(near);
     let remote = streams::transfer(session, from, to).await;

@@ -98,7 +98,8 @@ async fn run_command(
     let ExecArguments { task, mut interactive, mut tty, mut env, mut command } = arguments;
     if command.is_empty() {
         command.push("sh".to_owned());
-        (interactive, tty) = (true, tty || std::io::stdin().is_terminal());
+        interactive = true;
+        tty = tty || std::io::stdin().is_terminal();
     }
     if tty && env.iter().all(|(name, _)| name != "TERM") {
         env.push(("TERM".to_owned(), TERM.to_owned()));

@@ -48,7 +48,8 @@ impl Console {
             |error: io::Error| Failure::from_error("could not read standard input", &error);
         let controls_terminal = has_terminal && self != Console::ReadOnly;
         let is_raw = controls_terminal && io::stdin().is_terminal();
-        let raw_mode = is_raw.then(RawMode::enter).transpose().map_err(unusable)?;
+        let raw_mode = if is_raw { Some(RawMode::enter().map_err(unusable)?) } else { None };
+
         // Each arm ends the session, so cancelling the other arms loses nothing. The order makes
         // the window's size arrive before the first input.
         let exited = tokio::select! {

@@ -71,7 +71,10 @@ async fn forward(target: &Target, mut client: TcpStream, port: NonZeroU16) -> Re
         }
         Err(error) => Err(error.into()),
     };
-    result.unwrap_or_else(|failure| warn(&failure.to_string()));
+
+    if let Err(failure) = result {
+        warn(&failure.to_string());
+    }
     Ok(())
 }
 

@@ -53,7 +53,9 @@ async fn receive(
     let reason = format!("{}{}", String::from_utf8_lossy(&stderr), exited.message);
     match (exited.code, reason.trim()) {
         (0, warnings) => {
-            warnings.lines().for_each(warn);
+            for line in warnings.lines() {
+                warn(line);
+            }
             Ok(())
         }
         (code, "") => Err(Failure::new(format!("the transfer ended with the exit code {code}"))),

@@ -365,8 +365,8 @@ mod tests {
             };
             let mut measured = measurement("c1", timestamp, timestamp, 100, 0);
             let statistics = measured.statistics.as_mut().expect("the fixture has statistics");
-            (statistics.mem_total_bytes, statistics.mem_limit_bytes) =
-                (Some(1023 << 20), Some(1023 << 20));
+            statistics.mem_total_bytes = Some(1023 << 20);
+            statistics.mem_limit_bytes = Some(1023 << 20);
             statistics.threads = Some(999);
             let task_id = Some(v1::TaskId { value: "a-long-name.of.the.task-0001".to_owned() });
             TaskStatistics { task_id, kernel: Some(kernel), ..measured }

@@ -117,9 +117,13 @@ impl Poller {
             Some(Ok(response)) => response,
             Some(Err(error)) if !error.is_lost() => {
                 sample.first_error.get_or_insert(error.to_string());
-                return sample.unresponsive.push(agent_ref.hostname);
+                sample.unresponsive.push(agent_ref.hostname);
+                return;
             }
-            _ => return sample.unresponsive.push(agent_ref.hostname),
+            _ => {
+                sample.unresponsive.push(agent_ref.hostname);
+                return;
+            }
         };
         sample.incomplete_agents += usize::from(!response.features_off.is_empty());
         for task in response.tasks {

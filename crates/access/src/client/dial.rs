@@ -50,10 +50,11 @@ pub(crate) async fn dial_with_policy(
             stream.set_nodelay(true)?;
             Ok(stream)
         };
-        let connected = match last == Some(address) {
+        let connected = if last == Some(address) {
             // The last address gets no timeout here; the caller applies its own timeout.
-            true => connecting.await,
-            false => timeout(ADDRESS_TIMEOUT, connecting).await.unwrap_or_else(|e| Err(e.into())),
+            connecting.await
+        } else {
+            timeout(ADDRESS_TIMEOUT, connecting).await.unwrap_or_else(|e| Err(e.into()))
         };
         let checked = match connected {
             Ok(stream) => check_server(&stream, policy).await.map(|()| stream),

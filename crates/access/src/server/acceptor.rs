@@ -188,7 +188,7 @@ impl Identity {
     /// (`checks_credentials`). Otherwise it is the common name of this process's certificate.
     pub fn principal(&self, checks_credentials: bool) -> Option<Principal> {
         let credential = self.auth_header().header().as_ref().and_then(Credential::from_header);
-        if let Some(credential) = credential.filter(|_| checks_credentials) {
+        if checks_credentials && let Some(credential) = credential {
             return Some(Principal(credential.principal.into()));
         }
         let material = self.tls()?.current();

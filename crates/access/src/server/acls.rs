@@ -66,7 +66,7 @@ impl CurrentAcls {
     pub fn take_changed(&mut self) -> Option<Arc<Acls>> {
         // An error means that the sender is gone, so the ACLs cannot change.
         let is_new = self.0.has_changed().unwrap_or(false);
-        is_new.then(|| Arc::clone(&self.0.borrow_and_update()))
+        if is_new { Some(Arc::clone(&self.0.borrow_and_update())) } else { None }
     }
 
     /// Waits until the ACLs change. Never returns if they are fixed.

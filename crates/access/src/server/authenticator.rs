@@ -157,10 +157,10 @@ impl Authenticator {
         };
         let of_token = || self.verifiers.agent_key.issued_at(request.headers().get(AUTHORIZATION)?);
         let issued_at = request.extensions().get::<IssuedAt>().copied().or_else(of_token);
-        lockout
-            .admit(principal.as_ref(), issued_at)
-            .then_some(principal)
-            .ok_or(AuthRejection::Removed)
+        if !lockout.admit(principal.as_ref(), issued_at) {
+            return Err(AuthRejection::Removed);
+        }
+        Ok(principal)
     }
 
     /// Authenticates a request from `address`. Returns `None` for an anonymous caller in a realm
@@ -424,7 +424,10 @@ mod tests {
 
     #[tokio::test]
     async fn enforces_realm_of_each_path() {
-        let (a, m, wrong) = (Some(("a", "x")), Some(("m", "y")), Some(("a", "y")));
+        let a = Some(("a", "x"));
+        let m = Some(("m", "y"));
+        let wrong = Some(("a", "y"));
+
         for (path, credential, expected) in [
             ("/open", None, "200 nobody"),
             ("/open", a, "200 a"),

@@ -101,7 +101,11 @@ mod tests {
         let mut limit = RefusalLimit::new();
         let start = Instant::now();
         limit.advance(start);
-        let logged = (0..10_000).filter(|_| limit.charge("greedy", 128) == 0).count();
+
+        let mut logged = 0;
+        for _ in 0..10_000 {
+            logged += usize::from(limit.charge("greedy", 128) == 0);
+        }
         assert_eq!(logged, 1024);
         assert_eq!(limit.charge("other", 128), 0);
         assert!(limit.advance(start + WINDOW / 2).is_empty());

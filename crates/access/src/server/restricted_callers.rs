@@ -44,7 +44,11 @@ pub fn refuse_restricted(router: Router, server: ServerKind) -> Router {
             "the masters' ACLs restrict this principal, but the {server} has no ACLs to check the request against; \
              start the {server} with the masters' --acls"
         );
-        Err(if is_grpc(request.headers()) { Status::permission_denied(message).into_http() } else { (StatusCode::FORBIDDEN, message).into_response() })
+        Err(if is_grpc(request.headers()) {
+            Status::permission_denied(message).into_http()
+        } else {
+            (StatusCode::FORBIDDEN, message).into_response()
+        })
     }))
 }
 

@@ -52,7 +52,10 @@ impl SchedulerLeader {
 
     /// Parses a stored record.
     pub fn parse(record: &[u8]) -> Option<Self> {
-        (record.len() <= RECORD_BYTES_MAX).then(|| serde_json::from_slice(record).ok())?
+        if record.len() > RECORD_BYTES_MAX {
+            return None;
+        }
+        serde_json::from_slice(record).ok()
     }
 
     /// Returns the headers with which this leader accepts a request of `sender`.

@@ -66,9 +66,12 @@ impl ConnectionPermit {
             holders: 0,
         });
         let close = Arc::new(Notify::new());
-        let share_key = limiter
-            .needs_authentication()
-            .then(|| limiter.with_shares(|shares| shares.add(&principal, &close)));
+        let share_key = if limiter.needs_authentication() {
+            Some(limiter.with_shares(|shares| shares.add(&principal, &close)))
+        } else {
+            None
+        };
+
         Arc::new(ConnectionPermit { limiter, eviction, close, share_key, principal, activity })
     }
 

@@ -43,11 +43,13 @@ impl MeteredSocket {
 
     fn count(&mut self, new_bytes: usize) {
         if !self.permit.is_unauthenticated() {
-            return self.gauge.set(0);
+            self.gauge.set(0);
+            return;
         }
         let requests = self.permit.requests();
         if requests != self.requests && !self.permit.is_busy() {
-            (self.requests, self.received) = (requests, 0);
+            self.requests = requests;
+            self.received = 0;
         }
         self.received = self.received.saturating_add(new_bytes);
         self.gauge.set(self.received - self.received % STEP);

@@ -51,6 +51,9 @@ impl Shares {
             false
         });
         let largest = self.by_principal.values_mut().max_by_key(|connections| connections.len())?;
-        (largest.len() > protected).then(|| largest.pop_last()).flatten().map(|(_, close)| close)
+        if largest.len() <= protected {
+            return None;
+        }
+        largest.pop_last().map(|(_, close)| close)
     }
 }

@@ -92,18 +92,15 @@ impl<B> Frames<B> {
         small_message: Arc<MemoryGauge>,
     ) -> Frames<B> {
         let partial = Some(PartialBody::new(limits.body, budget.clone()));
-        let progress = Progress::default();
-        let last_charge = MessageCharge::default();
-        let is_single = takes_one_message(path);
         Frames {
             body,
             limits,
             budget,
-            progress,
+            progress: Progress::default(),
             partial,
             small_message,
-            last_charge,
-            is_single,
+            last_charge: MessageCharge::default(),
+            is_single: takes_one_message(path),
             held_frame: None,
             has_ended: false,
         }

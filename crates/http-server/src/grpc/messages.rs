@@ -112,7 +112,8 @@ impl Messages {
                 return Ok(Some(take(&mut self.buffer).into()));
             } else {
                 let length = self.announced_length()?;
-                (self.length, self.buffer) = (Some(length), Vec::with_capacity(length));
+                self.length = Some(length);
+                self.buffer = Vec::with_capacity(length);
             }
         }
     }

@@ -74,7 +74,8 @@ impl<M: Message + 'static> HttpBody for Outgoing<M> {
             // A stream that ends without an error has the status OK.
             let next = next.unwrap_or_else(|| Err(Status::ok("")));
             if let Err(status) = next.and_then(|message| encode(&message, &mut batch)) {
-                (this.messages, this.status) = (None, Some(status));
+                this.messages = None;
+                this.status = Some(status);
             }
         }
         if !batch.is_empty() {

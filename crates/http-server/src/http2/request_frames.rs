@@ -32,12 +32,14 @@ impl RequestFrames {
     pub(crate) fn received(&mut self, bytes: &[u8]) -> io::Result<()> {
         let mut rest = bytes;
         let mut has_trailers = false;
-        let frames = std::iter::from_fn(|| self.scanner.next(&mut rest)).inspect(|frame| {
-            self.last_frame = Some(*frame);
+        let frames = std::iter::from_fn(|| {
+            let frame = self.scanner.next(&mut rest)?;
+            self.last_frame = Some(frame);
             if frame.kind == HEADERS {
                 has_trailers |= frame.stream <= self.last_stream;
                 self.last_stream = frame.stream;
             }
+            Some(frame)
         });
         self.unread.record_received(bytes.len(), frames);
         self.unread.set_incomplete_headers(self.last_frame.is_some_and(|frame| {

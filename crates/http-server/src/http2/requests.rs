@@ -265,8 +265,8 @@ mod tests {
     /// connection had failed.
     #[test]
     fn drops_an_ended_connection_that_a_request_waits_for() {
-        let (queue, (alive, dropped)) =
-            (RequestQueue::default(), tokio::sync::oneshot::channel::<()>());
+        let queue = RequestQueue::default();
+        let (alive, dropped) = tokio::sync::oneshot::channel::<()>();
         queue.execute(async move { _ = dropped.await });
         let serving = poll_fn(move |_| {
             let _held = &alive;

@@ -84,7 +84,8 @@ impl PartialBody {
         }
         self.part_received += bytes;
         if self.part_received >= PART {
-            (self.part_received, self.part_started_at) = (0, Instant::now());
+            self.part_received = 0;
+            self.part_started_at = Instant::now();
             self.deadline = None;
         }
         Ok(())

@@ -94,7 +94,10 @@ mod tests {
             limit_headers(&mut headers, &memory);
             headers
         };
-        (0..20).for_each(|_| drop(limited()));
+
+        for _ in 0..20 {
+            drop(limited());
+        }
         assert!(memory.over_limit().now_or_never().is_none());
         let _unsent = Vec::from_iter((0..20).map(|_| limited()));
         assert!(memory.over_limit().now_or_never().is_some());

@@ -79,7 +79,9 @@ impl Loans {
                 "aborted requests whose bodies had stalled, to free memory for other requests"
             );
         }
-        readers.into_iter().for_each(Waker::wake);
+        for reader in readers {
+            reader.wake();
+        }
         true
     }
 }

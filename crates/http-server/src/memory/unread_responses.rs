@@ -308,7 +308,11 @@ impl QueuedErrors {
 
     /// Counts `message` until the result is dropped. Returns `None` for an empty message.
     pub fn count(&self, message: &str) -> Option<MemoryGuard> {
-        let ResponseMemory(connection) = self.0.as_ref().filter(|_| !message.is_empty())?;
+        if message.is_empty() {
+            return None;
+        }
+
+        let ResponseMemory(connection) = self.0.as_ref()?;
         Some(connection.count(message.len()))
     }
 }
@@ -404,7 +408,9 @@ mod tests {
         let principal = ConnectionPrincipal::default();
         let mut extensions = Extensions::new();
         extensions.insert(principal.clone());
-        name.into_iter().for_each(|name| ConnectionPrincipal::record(&extensions, name));
+        if let Some(name) = name {
+            ConnectionPrincipal::record(&extensions, name);
+        }
         unread.connection_of(principal)
     }
 

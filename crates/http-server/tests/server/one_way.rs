@@ -19,7 +19,8 @@ const REQUEST: &[u8] = b"POST / HTTP/1.1\r\nContent-Length: 1\r\n\r\nx";
 /// end.
 async fn start_server() -> (SocketAddr, mpsc::Receiver<KeepOpen>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (address, (sender, handled)) = (listener.local_addr().unwrap(), mpsc::channel(1));
+    let address = listener.local_addr().unwrap();
+    let (sender, handled) = mpsc::channel(1);
     let router = Router::new().fallback(move |extensions: Extensions, _: Bytes| async move {
         tokio::task::yield_now().await;
         sender.send(KeepOpen::new(&extensions)).await.unwrap();

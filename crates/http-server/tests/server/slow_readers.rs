@@ -197,7 +197,8 @@ async fn stalled_uploads_do_not_block_other_requests() {
         let mut request = http2_get(stream, "/upload");
         // Turn the GET request into a POST request whose body is still to come: clear the frame's
         // END_STREAM flag (byte 4), and set the HPACK entry for `:method: POST` (byte 9).
-        (request[4], request[9]) = (4, 0x83);
+        request[4] = 4;
+        request[9] = 0x83;
         // Add `content-length: 5`, and adjust the frame's length (byte 2).
         request.extend(b"\x0f\x0d\x015");
         request[2] += 4;

@@ -71,7 +71,7 @@ async fn stall(_body: Body) {
 
 /// Returns a response that never ends, and meanwhile reads and discards the request's body.
 async fn open_stream(body: Body) -> Body {
-    Body::from_stream(body.into_data_stream().filter(|_| std::future::ready(false)))
+    Body::from_stream(body.into_data_stream().filter(|_chunk| std::future::ready(false)))
 }
 
 fn frame(kind: u8, flags: u8, request: usize, payload: &[u8]) -> Vec<u8> {

@@ -60,7 +60,10 @@ pub(super) fn resources(
 ) -> Result<Resources, InvalidResponse> {
     let convert = |(name, Amount { scalar, items, ranges }): (&String, &Amount)| {
         check_name("resource", name)?;
-        items.iter().try_for_each(|item| check_name("item", item))?;
+        for item in items {
+            check_name("item", item)?;
+        }
+
         let ranges =
             Vec::from_iter(ranges.iter().map(|Range { begin, end }| format!("{begin}-{end}")));
         let value = match (*scalar == 0.0, items.is_empty(), ranges.is_empty()) {

@@ -152,10 +152,12 @@ impl Plugin {
         let ready =
             link.wait_for(|link| link.connection.is_some() && link.synchronized >= failures);
         let connection = ready.await.ok().and_then(|link| link.connection.clone());
+        let Some(connection) = connection else { return Ok(R::default()) };
         // A plugin that has reconnected meanwhile may implement fewer calls.
-        let Some(connection) = connection.filter(|_| self.implements(call)) else {
+        if !self.implements(call) {
             return Ok(R::default());
-        };
+        }
+
         let request = ContainerRequest { container: Some(container.clone()) };
         unary(connection, method(call), request).await
     }

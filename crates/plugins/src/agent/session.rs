@@ -57,7 +57,8 @@ async fn synchronize(
         plugin.measure("Synchronize", response, Ok::<SynchronizeResponse, _>).await?;
     }
     plugin.link.send_modify(|link| {
-        (link.connection, link.synchronized) = (Some(connection.clone()), failures);
+        link.connection = Some(connection.clone());
+        link.synchronized = failures;
     });
     Ok(())
 }

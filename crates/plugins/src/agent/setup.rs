@@ -84,7 +84,9 @@ impl AgentPlugins {
                     _ => store.load_description(&plugin.flag.name),
                 }
             };
-            plugin.description.iter().for_each(|description| plugin.set_calls(description));
+            if let Some(description) = &plugin.description {
+                plugin.set_calls(description);
+            }
         });
         join_all(describe).await;
     }

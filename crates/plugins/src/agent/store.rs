@@ -51,7 +51,11 @@ impl Store {
         for directory in [DESCRIPTIONS, CONTAINERS, PARTIAL] {
             DirBuilder::new().recursive(true).mode(0o700).create(self.path(directory)?)?;
         }
-        fs::read_dir(self.path(PARTIAL)?)?.try_for_each(|entry| fs::remove_file(entry?.path()))
+
+        for entry in fs::read_dir(self.path(PARTIAL)?)? {
+            fs::remove_file(entry?.path())?;
+        }
+        Ok(())
     }
 
     pub(super) fn load_description(&self, plugin: &str) -> Option<DescribeResponse> {

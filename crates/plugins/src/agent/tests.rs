@@ -172,7 +172,10 @@ async fn call_beyond_the_limit_waits_for_a_slot() {
     // `Synchronize` needs no slot, so it overtakes the last call.
     fixture.plugins.plugins[0].link.send_modify(|link| link.failures += 1);
     fixture.answer("Synchronize ab").await;
-    answers.into_iter().for_each(|answer| answer.send(()).unwrap());
+
+    for answer in answers {
+        answer.send(()).unwrap();
+    }
     fixture.answer("Prepare b").await;
     assert!(join_all(launches).await.iter().all(Result::is_ok));
 }

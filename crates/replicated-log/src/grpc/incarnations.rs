@@ -145,9 +145,9 @@ mod tests {
     #[test]
     fn bounds_number_of_tracked_nodes() {
         let incarnations = Incarnations::default();
-        (0..1000).for_each(|from| {
-            drop(incarnations.admit(&hello(from, 1)).expect("the peer should be admitted"))
-        });
+        for from in 0..1000 {
+            drop(incarnations.admit(&hello(from, 1)).expect("the peer should be admitted"));
+        }
         assert!(incarnations.nodes.lock().len() <= NODES_MAX);
     }
 }

@@ -39,10 +39,13 @@ impl Node {
         }
         // Check that this node is the leader before passing the proposals to raft. On a follower,
         // raft would forward them to the leader, and this node could not track their outcome.
-        let refusal = self.proposal_refusal().or_else(|| {
+        let mut refusal = self.proposal_refusal();
+        if refusal.is_none() {
             let fits = self.pending.len() + tokens.len() <= UNCOMMITTED_PROPOSALS;
-            (!fits || self.raw.raft.step(message).is_err()).then_some(DropReason::Full)
-        });
+            if !fits || self.raw.raft.step(message).is_err() {
+                refusal = Some(DropReason::Full);
+            }
+        }
         if let Some(reason) = refusal {
             for token in tokens {
                 emit(Effect::Event(LogEvent::Dropped { token, reason }));

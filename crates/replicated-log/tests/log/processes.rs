@@ -45,7 +45,10 @@ fn child() {
         log.propose(number, format!("p {pid} {number}").into_bytes())
             .expect("the queue should have room")
     };
-    (0..WINDOW).for_each(propose);
+    for number in 0..WINDOW {
+        propose(number);
+    }
+
     while let Some(event) = events.blocking_recv() {
         match event {
             LogEvent::Committed { index, payload, token, .. } => {
@@ -95,7 +98,10 @@ fn delivered_entries_survive_kill_9() {
                 apply(&store, index, payload);
             }
             // Each start of the log begins a new term. The four child processes used terms 1 to 4.
-            LogEvent::Leader { term } => break assert_eq!(term, 5),
+            LogEvent::Leader { term } => {
+                assert_eq!(term, 5);
+                break;
+            }
             other => panic!("{other:?}"),
         }
     }

@@ -42,7 +42,8 @@ impl Tables {
                 }
                 BatchOp::DeleteRange { family, from, to } => {
                     let range = from.into_boxed_slice()..to.into_boxed_slice();
-                    self.table_mut(family).extract_if(range, |_, _| true).for_each(drop);
+                    // `extract_if` removes only the records that are iterated over.
+                    for _record in self.table_mut(family).extract_if(range, |_, _| true) {}
                 }
             }
         }

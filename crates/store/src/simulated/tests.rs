@@ -118,7 +118,9 @@ fn power_loss_drops_newest_batches_in_both_engines() {
     let store = real(dir.path());
     store.write_and_sync(numbered_batch(0)).expect("writes");
     let synced = log_length(dir.path());
-    (1..5).for_each(|number| store.write_derived(numbered_batch(number)).expect("writes"));
+    for number in 1..5 {
+        store.write_derived(numbered_batch(number)).expect("writes");
+    }
     let unsynced = log_length(dir.path()) - synced;
     // Truncate the log in steps of 16 bytes. Each batch is larger than one step, so every possible
     // number of surviving batches is tested.
@@ -130,7 +132,9 @@ fn power_loss_drops_newest_batches_in_both_engines() {
         let disk = Disk::new(dir.path());
         let store = simulated(&disk);
         store.write_and_sync(numbered_batch(0)).expect("writes");
-        (1..5).for_each(|number| store.write_derived(numbered_batch(number)).expect("writes"));
+        for number in 1..5 {
+            store.write_derived(numbered_batch(number)).expect("writes");
+        }
         assert_eq!(disk.unsynced(), 4);
         disk.lose_power(kept);
         all_records(&store)

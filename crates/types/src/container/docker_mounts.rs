@@ -77,15 +77,15 @@ fn read_tmpfs_value(tmpfs: &mut TmpfsRequest, option: &str) -> Option<()> {
         ("size" | "nr_blocks" | "nr_inodes", "0") => {}
         ("size", size) => match size.strip_suffix('%') {
             Some(percent) => {
-                _ = tmpfs.options.insert("size", format!("{}%", percent.parse::<u8>().ok()?))
+                tmpfs.options.insert("size", format!("{}%", percent.parse::<u8>().ok()?));
             }
             None => tmpfs.bytes = Some(parse_size(size)?),
         },
         ("nr_blocks", count) => {
-            _ = tmpfs.options.insert("nr_blocks", parse_size(count)?.to_string())
+            tmpfs.options.insert("nr_blocks", parse_size(count)?.to_string());
         }
         ("nr_inodes", count) => {
-            _ = tmpfs.options.insert("nr_inodes", parse_size(count)?.to_string())
+            tmpfs.options.insert("nr_inodes", parse_size(count)?.to_string());
         }
         ("mode", mode) => {
             let mode = u16::from_str_radix(mode, 8).ok().filter(|mode| *mode <= 0o7777)?;

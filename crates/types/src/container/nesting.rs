@@ -10,11 +10,12 @@ impl ContainerRequest {
     pub fn check_top_level(&self) -> Result<(), ContainerError> {
         let needs_parent =
             |volume: &&VolumeRequest| matches!(volume.source, VolumeSource::ParentSandboxPath(_));
-        self.volumes.iter().find(needs_parent).map_or(Ok(()), |volume| {
+        if let Some(volume) = self.volumes.iter().find(needs_parent) {
             let rule = "source.sandbox_path.type is PARENT, but the container has no parent \
                         container; use SELF";
-            Err(ContainerError::with_value("the volume at", &volume.target, rule))
-        })
+            return Err(ContainerError::with_value("the volume at", &volume.target, rule));
+        }
+        Ok(())
     }
 
     /// Validates the request for a nested container.

@@ -87,10 +87,11 @@ impl NetworkMode {
     /// Names the first mapped host port that is not `allocated`.
     pub fn check_host_ports(&self, allocated: &Ranges) -> Result<(), ContainerError> {
         let mut ports = self.port_mappings().map(|mapping| mapping.host_port);
-        ports.find(|&port| !allocated.contains_value(port.into())).map_or(Ok(()), |port| {
+        if let Some(port) = ports.find(|&port| !allocated.contains_value(port.into())) {
             let rule = "a mapped port must be allocated; add it to the resource 'ports'";
-            Err(ContainerError::new(format!("host port {port}"), rule))
-        })
+            return Err(ContainerError::new(format!("host port {port}"), rule));
+        }
+        Ok(())
     }
 
     pub(super) fn parse(info: &v1::ContainerInfo, is_docker: bool) -> Result<Self, ContainerError> {
@@ -98,15 +99,14 @@ impl NetworkMode {
             let rule = format!("a container can join at most {NETWORKS_MAX} networks");
             return Err(ContainerError::new("container.network_infos", rule));
         }
-        let networks = match info.docker.as_ref().filter(|_| is_docker) {
-            Some(docker) => vec![NetworkRequest::of_docker(docker, &info.network_infos)?],
-            None => {
-                // As in Mesos, an entry without a name asks for nothing.
-                let infos = info.network_infos.iter();
-                let infos =
-                    infos.filter(|it| !it.name().is_empty() || !it.port_mappings.is_empty());
-                infos.map(NetworkRequest::parse).collect::<Result<_, _>>()?
-            }
+
+        let networks = if is_docker && let Some(docker) = &info.docker {
+            vec![NetworkRequest::of_docker(docker, &info.network_infos)?]
+        } else {
+            // As in Mesos, an entry without a name asks for nothing.
+            let infos = info.network_infos.iter();
+            let infos = infos.filter(|it| !it.name().is_empty() || !it.port_mappings.is_empty());
+            infos.map(NetworkRequest::parse).collect::<Result<_, _>>()?
         };
         let mode = NetworkMode::of_networks(networks)?;
         let has_policy = mode.networks().iter().any(|it| it.allow_from != AllowFrom::Default);

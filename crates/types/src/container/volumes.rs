@@ -234,15 +234,14 @@ impl ContainerRequest {
     /// container sees the host's file system, so the volume could replace files that privileged
     /// programs trust, such as `/etc/passwd`.
     pub(super) fn check_volume_paths(&self) -> Result<(), ContainerError> {
-        let absolute = self.volumes.iter().find(|volume| volume.target.starts_with('/'));
-        match absolute.filter(|_| self.image.is_none()) {
-            None => Ok(()),
-            Some(volume) => {
-                let rule = "an absolute container path needs an image; set an image for the container, \
-                     or use a path relative to the sandbox";
-                Err(ContainerError::with_value("the volume at", &volume.target, rule))
-            }
+        if self.image.is_none()
+            && let Some(volume) = self.volumes.iter().find(|volume| volume.target.starts_with('/'))
+        {
+            let rule = "an absolute container path needs an image; set an image for the container, \
+                        or use a path relative to the sandbox";
+            return Err(ContainerError::with_value("the volume at", &volume.target, rule));
         }
+        Ok(())
     }
 }
 

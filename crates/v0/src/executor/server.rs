@@ -189,9 +189,11 @@ impl<A: Agent> Executors<A> {
     /// Connects to an executor. Refuses addresses of other machines.
     async fn open(&self, to: &Driver) -> Result<Link, Error> {
         let address = to.upid.address;
-        let socket = self.agent.in_network(|| match is_local_address(address.ip())? {
-            true => TcpSocket::new_v4(),
-            false => Err(io::Error::other("the address is not local")),
+        let socket = self.agent.in_network(|| {
+            if !is_local_address(address.ip())? {
+                return Err(io::Error::other("the address is not local"));
+            }
+            TcpSocket::new_v4()
         });
         // A driver that is asked to reconnect addresses all later messages to the sender of that
         // request.

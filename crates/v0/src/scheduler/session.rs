@@ -80,7 +80,11 @@ impl<M: Master> Session<M> {
 
     /// Returns the framework's id while the driver is subscribed and its link is open.
     pub(super) fn framework(&self) -> Option<FrameworkId> {
-        self.ids().ok().filter(|_| !self.repetitions.is_closed()).map(|(_, framework)| framework)
+        let (_, framework) = self.ids().ok()?;
+        if self.repetitions.is_closed() {
+            return None;
+        }
+        Some(framework)
     }
 
     fn ids(&self) -> Result<(u64, FrameworkId), Error> {

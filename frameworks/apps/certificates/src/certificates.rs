@@ -51,13 +51,17 @@ impl Certificates {
                 self.acme.is_enabled = is_enabled;
             }
             Ok(Record::Pace(time)) => self.acme.refilled_at = time,
-            Ok(Record::Host(name, host)) => _ = self.acme.hosts.insert(name, host),
+            Ok(Record::Host(name, host)) => {
+                self.acme.hosts.insert(name, host);
+            }
             Ok(Record::Secret(id, copy)) => self.copies.restore(id, copy),
             Ok(Record::Handover(host, handover)) => {
-                _ = self.handovers.active.insert(host, handover)
+                self.handovers.active.insert(host, handover);
             }
             // The error could quote a private key.
-            Err(_) => _ = self.journal.unreadable.insert(key),
+            Err(_) => {
+                self.journal.unreadable.insert(key);
+            }
         }
     }
 

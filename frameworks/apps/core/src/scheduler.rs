@@ -225,16 +225,16 @@ impl Scheduler {
         let cx = &mut self.cx;
         match timer {
             Timer::Instance(id) => {
-                _ = workloads.change(&id.app, |workload| workload.handle_instance_timer(&id, cx))
+                workloads.change(&id.app, |workload| workload.handle_instance_timer(&id, cx));
             }
             Timer::Probation(id) => {
-                _ = workloads.change(&id.app, |workload| workload.end_probation(&id, cx))
+                workloads.change(&id.app, |workload| workload.end_probation(&id, cx));
             }
             Timer::Shutdown(agent, step) => {
                 self.for_instances_on(&agent, |workload, id, cx| workload.shut_down(id, step, cx))
             }
             Timer::App(id, timer) => {
-                _ = workloads.change(&id, |workload| workload.handle_timer(timer, cx))
+                workloads.change(&id, |workload| workload.handle_timer(timer, cx));
             }
             Timer::Reconciliation => {
                 cx.call(calls::reconcile(&[]));

@@ -130,16 +130,14 @@ impl Workload {
         let record = WorkloadRecord { id: app.id.clone(), removed: true, ..Default::default() };
         let instances = Instances::new(Target::new(app.clone(), app.instances, None));
         let resize = resize::Attempt::of(app);
-        let failed_starts = FailedStarts::default();
-        let quota = QuotaState::default();
         Workload {
             record,
             instances,
             stable: None,
             watch: None,
             resize,
-            failed_starts,
-            quota,
+            failed_starts: FailedStarts::default(),
+            quota: QuotaState::default(),
             awaited_writer: None,
             autoscaler: Autoscaler::default(),
         }

@@ -77,7 +77,10 @@ impl Ledger {
     /// Checks the record of an existing service. Only a service that is older than the limit can
     /// fail.
     pub fn check_existing_record(&self, name: &str) -> Result<(), SizeError> {
-        self.by_service.get(name).map_or(Ok(()), Footprint::check_record)
+        match self.by_service.get(name) {
+            Some(footprint) => footprint.check_record(),
+            None => Ok(()),
+        }
     }
 
     /// Checks the record of a new or changed service, unless that record does not grow.

@@ -248,11 +248,13 @@ impl Package {
     /// Like [`Self::error`], but does not quote the path.
     pub(crate) fn error_at(&self, path: &[&str], message: impl Display) -> PackageError {
         let text = format!("\n{}", self.files[MANIFEST]);
-        let offset = path.iter().fold(0, |offset, part| {
+        let mut offset = 0;
+        for part in path {
             let patterns = [format!("\n{part}:"), format!(" {part}:"), (*part).to_owned()];
             let mut patterns = patterns.iter().skip(usize::from(offset > 0));
-            offset + patterns.find_map(|pattern| text[offset..].find(pattern)).unwrap_or(0)
-        });
+            offset += patterns.find_map(|pattern| text[offset..].find(pattern)).unwrap_or(0);
+        }
+
         let line = text.bytes().take(offset + 1).filter(|byte| *byte == b'\n').count();
         PackageError::new(MANIFEST, line, message)
     }

@@ -369,10 +369,11 @@ impl Scheduler {
             self.cx.demands.remove(&name);
             self.cx.ledger.update(&name, None);
             self.update_roles();
-        } else if self.cx.services.entry(name.clone()).or_insert(service).is_deployed()
-            != was_deployed
-        {
-            self.settle_where(|other| other.uses().any(|used| used == name));
+        } else {
+            let service = self.cx.services.entry(name.clone()).or_insert(service);
+            if service.is_deployed() != was_deployed {
+                self.settle_where(|other| other.uses().any(|used| used == name));
+            }
         }
         Some(result)
     }

@@ -95,7 +95,8 @@ mod tests {
     proptest! {
         #[test]
         fn behaves_like_btree_set(steps in proptest::collection::vec((0..3u8, 0..300u32), 0..200)) {
-            let (mut set, mut expected) = (AgentSet::default(), BTreeSet::new());
+            let mut set = AgentSet::default();
+            let mut expected = BTreeSet::new();
             for (step, number) in steps {
                 let agent = AgentIndex::from(number);
                 match step {

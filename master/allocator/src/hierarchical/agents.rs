@@ -384,7 +384,9 @@ impl Agent {
         let converted = held.convert(steps)?;
         let total = self.total().convert(steps)?;
         match index {
-            Some(index) if converted.is_empty() => drop(self.held.remove(index)),
+            Some(index) if converted.is_empty() => {
+                self.held.remove(index);
+            }
             Some(index) => self.held[index].1 = converted.clone(),
             None => {}
         }

@@ -67,11 +67,9 @@ impl HierarchicalAllocator {
         if shared.is_empty() {
             return;
         }
-        if self
-            .agents
-            .get_mut(number)
-            .is_some_and(|agent_state| agent_state.unmark_shared_offered(&shared))
-        {
+
+        let Some(agent_state) = self.agents.get_mut(number) else { return };
+        if agent_state.unmark_shared_offered(&shared) {
             self.requeue_agent(now, number);
         }
     }

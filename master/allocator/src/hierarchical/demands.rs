@@ -188,7 +188,8 @@ impl Demands {
         let delay_max = self.preempt_after.unwrap_or_default().saturating_mul(DELAY_FACTOR_MAX);
         wait.delay = wait.delay.saturating_mul(2).min(delay_max);
         wait.target = Some(agent.clone());
-        (wait.failure, wait.partial_failure) = (None, None);
+        wait.failure = None;
+        wait.partial_failure = None;
         self.victim_searches.succeeded(id, now.plus(wait.delay));
     }
 

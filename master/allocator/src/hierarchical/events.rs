@@ -220,7 +220,9 @@ impl Allocator for HierarchicalAllocator {
         } else if let Some(node) = node {
             let unused = self.quotas.remove(node);
             self.apply_quota_changes();
-            unused.into_iter().for_each(|node| self.tree.unpin(node));
+            for node in unused {
+                self.tree.unpin(node);
+            }
         }
         self.work_queue.add_all();
         self.schedule(now);

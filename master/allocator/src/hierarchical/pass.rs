@@ -186,12 +186,21 @@ impl HierarchicalAllocator {
             ControlFlow::Continue(())
         };
         let start_nodes = if subtrees.is_empty() { &[ROOT][..] } else { &*subtrees };
-        let found = start_nodes.iter().try_for_each(|node| self.tree.visit(*node, &mut try_client));
+        let mut found = None;
+        for node in start_nodes {
+            if let ControlFlow::Break(pick) = self.tree.visit(*node, &mut try_client) {
+                found = pick;
+                break;
+            }
+        }
         *checks += filter_cache.checks + starving.checks;
         if withheld {
             self.quotas.withhold(number, &agent.free().open);
         }
-        limited_roles.into_iter().for_each(|role| self.quotas.mark_limited(role));
+        for role in limited_roles {
+            self.quotas.mark_limited(role);
+        }
+
         let agent_count = self.agent_numbers.len();
         for demand in starving.demands {
             if self.hold_back.record_shortfall(now, demand, number, agent_count) {
@@ -200,10 +209,7 @@ impl HierarchicalAllocator {
                 return self.pick(now, number, subtrees, checks);
             }
         }
-        match found {
-            ControlFlow::Break(pick) => pick,
-            ControlFlow::Continue(()) => None,
-        }
+        found
     }
 
     /// Returns whether the search for a framework to offer the agent to can stop at `client` (a

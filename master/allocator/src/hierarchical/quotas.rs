@@ -552,7 +552,7 @@ pub(super) fn reserved_below(role: &str, total: &Resources) -> Amounts {
 /// Returns the role whose quota the resource counts towards, or `None` if it is unreserved or
 /// revocable.
 fn reserved_for(resource: &Resource) -> Option<&str> {
-    resource.reservation_role().filter(|_| !resource.revocable)
+    if resource.revocable { None } else { resource.reservation_role() }
 }
 
 /// Returns whether the resource can only be offered whole: a persistent volume, or a disk whose

@@ -428,7 +428,10 @@ impl RoleTree {
         let low = before.unwrap_or(0);
         let high = after.unwrap_or(u64::MAX);
         let half = (high - low) / 2;
-        (half > 0).then(|| match (before, after) {
+        if half == 0 {
+            return None;
+        }
+        Some(match (before, after) {
             (Some(_), None) => low + half.min(STEP),
             (None, Some(_)) => high - half.min(STEP),
             _ => low + half,
@@ -456,7 +459,8 @@ impl RoleTree {
             // large, expensive renumbering then leaves room for many insertions before it is needed
             // again.
             if gap >= count * GAP {
-                return self.spread_name_keys(&neighbours, first, gap);
+                self.spread_name_keys(&neighbours, first, gap);
+                return;
             }
             reach *= 2;
         }
@@ -470,13 +474,19 @@ impl RoleTree {
         let live = Vec::from_iter(live);
         // Take all these nodes out of the parent's sorted list before putting any back. Sort keys
         // must be unique, and a node's new key may equal another node's old key.
-        live.iter().for_each(|child| self.remove_from_order(*child));
+        for child in &live {
+            self.remove_from_order(*child);
+        }
+
         let mut key = first;
         for child in children {
             key += gap;
             self.nodes[child.index()].name_key = key;
         }
-        live.into_iter().for_each(|child| self.reinsert(child));
+
+        for child in live {
+            self.reinsert(child);
+        }
         #[cfg(test)]
         (self.moved += children.len());
     }
@@ -542,7 +552,9 @@ mod tests {
                 let children = tree.nodes[0].children.values();
                 let keys = children.map(|child| tree.nodes[child.index()].name_key);
                 assert!(keys.is_sorted_by(|previous, next| previous < next));
-                outermost.into_iter().for_each(|role| tree.prune(role));
+                for role in outermost {
+                    tree.prune(role);
+                }
             }
         }
     }

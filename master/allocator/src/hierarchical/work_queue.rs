@@ -67,7 +67,9 @@ impl WorkQueue {
                 // A round (a scan of all candidate agents) ends after a fixed number of agents, and
                 // the new candidate may use up one of those steps. Give each round one more step,
                 // so that it still reaches every agent.
-                self.rounds.iter_mut().for_each(|(_, left)| *left += 1);
+                for (_, left) in &mut self.rounds {
+                    *left += 1;
+                }
             }
         } else if self.candidates.remove(agent) {
             self.changed.remove(agent);
@@ -182,7 +184,9 @@ mod tests {
 
     fn work_queue(candidates: u32) -> WorkQueue {
         let mut work_queue = WorkQueue::default();
-        (0..candidates).for_each(|number| work_queue.set_candidate(agent(number), true));
+        for number in 0..candidates {
+            work_queue.set_candidate(agent(number), true);
+        }
         work_queue
     }
 
@@ -231,7 +235,9 @@ mod tests {
     #[test]
     fn too_many_rounds_queue_agents_for_all_clients() {
         let mut work_queue = work_queue(1);
-        (0..=ROUNDS_MAX as u32).for_each(|node| work_queue.start_round(NodeId::from(node)));
+        for node in 0..=ROUNDS_MAX as u32 {
+            work_queue.start_round(NodeId::from(node));
+        }
         assert_eq!(work_queue.next(), Some(Item::AllClients(agent(0))));
         assert!(work_queue.is_empty());
     }

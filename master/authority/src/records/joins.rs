@@ -114,7 +114,10 @@ impl Records {
         if keys.is_empty() || BTreeSet::from_iter(keys.values()).len() < keys.len() {
             return Err(AuthorityError::InvalidKeys);
         }
-        keys.values().try_for_each(|key| self.check_not_revoked(*key))?;
+        for key in keys.values() {
+            self.check_not_revoked(*key)?;
+        }
+
         let mut own = None;
         for (holder, key) in keys {
             if let Some(subject) = self.subjects.get(key) {
@@ -130,11 +133,13 @@ impl Records {
     }
 
     fn check_names_free(&self, machine: &Machine, own: Option<&Member>) -> Result<()> {
-        machine.all_names().try_for_each(|name| match self.name_owners.get(name) {
-            Some(owner) if own.is_none_or(|own| own.machine.name != *owner) => {
-                Err(AuthorityError::NameTaken { name: name.clone(), owner: owner.clone() })
+        for name in machine.all_names() {
+            if let Some(owner) = self.name_owners.get(name)
+                && own.is_none_or(|own| own.machine.name != *owner)
+            {
+                return Err(AuthorityError::NameTaken { name: name.clone(), owner: owner.clone() });
             }
-            _ => Ok(()),
-        })
+        }
+        Ok(())
     }
 }

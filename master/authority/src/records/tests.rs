@@ -26,7 +26,9 @@ impl Cluster {
         &mut self,
         plan: impl FnOnce(&Records, Duration) -> Result<Vec<Change>>,
     ) -> Result<()> {
-        plan(&self.records, self.now)?.into_iter().for_each(|change| self.records.apply(change));
+        for change in plan(&self.records, self.now)? {
+            self.records.apply(change);
+        }
         Ok(())
     }
 

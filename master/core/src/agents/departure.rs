@@ -203,7 +203,9 @@ impl Master {
     ) {
         let frameworks: BTreeSet<&FrameworkId> =
             lost.iter().map(|(framework, _)| framework).collect();
-        frameworks.into_iter().for_each(|framework| self.manage_unattended(now, framework));
+        for framework in frameworks {
+            self.manage_unattended(now, framework);
+        }
     }
 
     /// Removes an agent and its tasks without notifying frameworks. No notification is needed in

@@ -127,7 +127,9 @@ impl Master {
             && std::mem::take(&mut agent.owes_completed_tasks)
         {
             list.completed.truncate(COMPLETED_PER_AGENT_MAX);
-            completed_views(agent, list.completed).for_each(|change| self.output.view(change));
+            for change in completed_views(agent, list.completed) {
+                self.output.view(change);
+            }
         }
         for reported in list.tasks {
             let Ok(info) = v1::TaskInfo::decode(reported.task_info.as_ref()) else { continue };
@@ -147,8 +149,11 @@ impl Master {
                 self.set_task_state(now, &owner, &task_id, latest.state());
             }
             let key = (owner, task_id);
-            let change = described_view(&mut self.frameworks, &key, &info, &reported.acknowledged);
-            change.into_iter().for_each(|change| self.output.view(change));
+            if let Some(change) =
+                described_view(&mut self.frameworks, &key, &info, &reported.acknowledged)
+            {
+                self.output.view(change);
+            }
         }
     }
 

@@ -41,11 +41,10 @@ impl Master {
         // Send at most one `UpdateFramework` per framework, even if the agent lists a framework
         // many times, because each message copies the `FrameworkInfo`.
         let mut seen_ids = BTreeSet::new();
-        for info in register
-            .frameworks
-            .iter()
-            .filter(|info| seen_ids.insert(info.id.as_ref().map(|id| id.value.clone())))
-        {
+        for info in &register.frameworks {
+            if !seen_ids.insert(info.id.as_ref().map(|id| id.value.clone())) {
+                continue;
+            }
             let framework = info.id.as_ref().and_then(|id| self.frameworks.get(id.value.as_str()));
             // Send the `FrameworkInfo` only if it changed while the agent was disconnected.
             let Some(framework) = framework.filter(|framework| framework.info() != info) else {
@@ -78,10 +77,9 @@ impl Master {
     fn pending_kill(&self, (framework, id): &(FrameworkId, TaskId)) -> Option<KillTask> {
         let task = self.frameworks.task(framework, id)?;
         let kill_policy = task.kill?;
-        (!mezzo_types::is_terminal(task.state)).then(|| KillTask {
-            framework_id: framework.to_string(),
-            task_id: id.to_string(),
-            kill_policy,
-        })
+        if mezzo_types::is_terminal(task.state) {
+            return None;
+        }
+        Some(KillTask { framework_id: framework.to_string(), task_id: id.to_string(), kill_policy })
     }
 }

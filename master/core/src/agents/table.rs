@@ -354,11 +354,19 @@ impl Agents {
                         "agent '{id}' is connected, but is also marked unreachable"
                     ));
                 }
-                (Some(link), None) => drop(expected.by_link.insert(link, id.clone())),
-                (None, Some(since)) => drop(expected.unreachable.insert((since, id.clone()))),
+                (Some(link), None) => {
+                    expected.by_link.insert(link, id.clone());
+                }
+                (None, Some(since)) => {
+                    expected.unreachable.insert((since, id.clone()));
+                }
                 (None, None) => {}
             }
-            expected.deactivated_links.extend(agent.link.filter(|_| agent.deactivated));
+            if agent.deactivated
+                && let Some(link) = agent.link
+            {
+                expected.deactivated_links.insert(link);
+            }
             if let Some(ticket) = agent.removal {
                 removals.insert(ticket, id.clone());
             }

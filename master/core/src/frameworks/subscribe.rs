@@ -61,20 +61,26 @@ impl Master {
         subscribe.framework_info.id.take_if(|id| id.value.is_empty());
         self.keep_immutable_fields(&mut subscribe.framework_info);
         if let Err(refusal) = put_principal(&mut subscribe.framework_info, principal.as_deref()) {
-            return self.send_error(stream, refusal.message);
+            self.send_error(stream, refusal.message);
+            return;
         }
         let constraints = match self.check_subscription(now, &subscribe, principal.as_deref()) {
             Ok(constraints) => constraints,
-            Err(refusal) => return self.send_error(stream, refusal.message),
+            Err(refusal) => {
+                self.send_error(stream, refusal.message);
+                return;
+            }
         };
         let Some(generation) = self.generation_of(&subscribe) else {
-            return self.send_error(stream, FAILED_OVER.to_owned());
+            self.send_error(stream, FAILED_OVER.to_owned());
+            return;
         };
         let info = &subscribe.framework_info;
         if !self.has_space_for(info, principal.as_deref()) {
             // Send no ERROR event, because frameworks treat that event as fatal. They retry after a
             // closed stream.
-            return self.output.close_stream(stream);
+            self.output.close_stream(stream);
+            return;
         }
         let watches_conditions = subscribe.watch_agent_conditions();
         match &info.id {

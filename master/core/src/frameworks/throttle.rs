@@ -132,7 +132,10 @@ impl Master {
         // framework's rate limit by sending calls with that framework's id.
         let id = match self.verify_caller(stream, &call) {
             Ok(id) => id,
-            Err(refusal) => return self.output.reply(request, Err(refusal)),
+            Err(refusal) => {
+                self.output.reply(request, Err(refusal));
+                return;
+            }
         };
         self.statistics.call_received(&id, &call);
         let principal = self.principal_of(&id);
@@ -142,12 +145,14 @@ impl Master {
         }
         let mut throttled = ThrottledCall { request, stream, call, task_infos, bytes: 0 };
         let Some(index) = self.throttle.limit_index(principal.as_deref()) else {
-            return self.process_call(now, throttled);
+            self.process_call(now, throttled);
+            return;
         };
         let Some(limit) = self.throttle.limits.get_mut(index) else { return };
         if limit.waiting.is_empty() && limit.next_allowed_ns <= now.mono_ns {
             limit.next_allowed_ns = now.mono_ns.saturating_add(limit.interval_ns());
-            return self.process_call(now, throttled);
+            self.process_call(now, throttled);
+            return;
         }
         let capacity = limit.capacity();
         let per_second = limit.rate.per_second;
@@ -169,7 +174,8 @@ impl Master {
                 "Call {kind} dropped: {cause} of frameworks {owner} are already queued for their rate \
                  limit of {per_second} per second; send fewer calls"
             );
-            return self.drop_call(&id, request, message);
+            self.drop_call(&id, request, message);
+            return;
         }
         if limit.waiting.is_empty() {
             self.timers.set(limit.next_allowed_ns, Timer::Throttle(index));

@@ -55,15 +55,17 @@ impl Master {
         }
         let refuse = refuse_duration(accept.filters.as_ref());
         let checked = self.check_offers(framework, &accept.offer_ids);
-        let offers: Vec<Offer> = accept
+        let ids: BTreeSet<_> = accept
             .offer_ids
             .iter()
             .map(OfferId::from)
             .filter(|id| self.offers.get(id).is_some_and(|o| o.framework == *framework))
-            .collect::<BTreeSet<_>>()
-            .into_iter()
-            .filter_map(|id| self.take_offer(now, &id))
             .collect();
+        let mut offers: Vec<Offer> = Vec::new();
+        for id in ids {
+            offers.extend(self.take_offer(now, &id));
+        }
+
         if let Err(refusal) = checked {
             for offer in &offers {
                 self.allocator.recover(now, framework, &offer.agent, &offer.resources, None);
@@ -167,7 +169,10 @@ impl Master {
         for AgentPlan { agent, launches, demand } in plans {
             let mut transaction =
                 AcceptTransaction::new(framework.clone(), agent, role.to_owned(), demand);
-            launches.into_iter().for_each(|launch| self.record_launch(&mut transaction, launch));
+            for launch in launches {
+                self.record_launch(&mut transaction, launch);
+            }
+
             if is_on(Bug::MasterSplitsCommits) {
                 self.commit_transaction(transaction);
                 continue;

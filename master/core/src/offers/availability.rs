@@ -37,7 +37,11 @@ pub(crate) struct UnusedResources<'a> {
 impl UnusedResources<'_> {
     /// Returns `None` if the agent may not be offered.
     fn of_agent(&self, id: &AgentId) -> Option<(&Agent, Resources)> {
-        let agent = self.agents.get(id).filter(|_| self.allocator.is_active(id))?;
+        let agent = self.agents.get(id)?;
+        if !self.allocator.is_active(id) {
+            return None;
+        }
+
         let offered: Resources = self.offers.outstanding(agent).map(|offer| offer.resources).sum();
         Some((agent, self.allocator.available(id)? + offered))
     }
@@ -211,7 +215,8 @@ impl Availability {
         if !std::mem::replace(&mut self.is_tracking, has_subscribers) {
             changed.extend(agents.iter().map(|agent| agent.id().clone()));
         } else if !has_subscribers {
-            return self.published.clear();
+            self.published.clear();
+            return;
         }
         if changed.is_empty() && !self.subscribers.values().any(Subscriber::is_behind) {
             return;

@@ -74,7 +74,8 @@ pub(super) fn check_shape(framework: &Framework, commit: &call::Commit) -> Resul
     let roles = framework.roles();
     let role = match &commit.role {
         Some(role) => roles.get(role),
-        None => roles.first().filter(|_| roles.len() == 1),
+        None if roles.len() == 1 => roles.first(),
+        None => None,
     };
     role.cloned().ok_or_else(|| {
         invalid!("commit.role is '{}': it must be one of the framework's roles", commit.role())
@@ -162,15 +163,13 @@ fn plan_agent(
             checked => (checked?, None),
         };
         if has_fitted {
-            required
-                .tasks
-                .iter()
-                .chain(&required.executor)
-                .for_each(|resources| plan.demand += resources);
+            for resources in required.tasks.iter().chain(&required.executor) {
+                plan.demand += resources;
+            }
             has_fitted = shortage.is_none();
             // If the sum fits although a launch did not, two launches name the same port.
-            if let Some(error) =
-                shortage.filter(|_| usable.contains(&Resources::from_unsorted(plan.demand.iter())))
+            if let Some(error) = shortage
+                && usable.contains(&Resources::from_unsorted(plan.demand.iter()))
             {
                 return Err(error);
             }

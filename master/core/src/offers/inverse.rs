@@ -287,8 +287,11 @@ impl Master {
             let Some(offer) = state.outstanding else { continue };
             self.inverse_offers.by_id.remove(&offer);
             self.output.view(ViewChange::InverseOfferRemoved((&offer).into()));
-            let stream = self.frameworks.stream_of(&key.1);
-            let Some(stream) = stream.filter(|_| notify) else { continue };
+
+            if !notify {
+                continue;
+            }
+            let Some(stream) = self.frameworks.stream_of(&key.1) else { continue };
             let event = Event {
                 r#type: Some(event::Type::RescindInverseOffer as i32),
                 rescind_inverse_offer: Some(event::RescindInverseOffer {

@@ -44,11 +44,16 @@ impl<'a> EncodedTasks<'a> {
     /// validated task.
     pub(super) fn take_launches(&mut self, operation: &mut v1::offer::Operation) -> Vec<Launch> {
         let tasks = operation.launch.take().unwrap_or_default().task_infos;
-        let singles = Vec::from_iter(tasks.into_iter().map(|mut task| {
+        let mut singles = Vec::new();
+        for mut task in tasks {
             let is_changed = infer_health_check(&mut task);
-            let encoded = Vec::from_iter(self.0.next().filter(|_| !is_changed).cloned());
-            Launch { tasks: vec![task], encoded, group_executor: None }
-        }));
+            let encoded = match self.0.next() {
+                Some(bytes) if !is_changed => vec![bytes.clone()],
+                _ => Vec::new(),
+            };
+            singles.push(Launch { tasks: vec![task], encoded, group_executor: None });
+        }
+
         let group = operation.launch_group.take().map(|group| {
             let tasks = group.task_group.tasks;
             let encoded = self.0.by_ref().take(tasks.len()).cloned().collect();
@@ -87,8 +92,8 @@ impl Launch {
         let mut encoded = std::mem::take(&mut self.encoded).into_iter();
         let encode = |task: &mut v1::TaskInfo| {
             let mut bytes = encoded.next();
-            if let Some(executor) =
-                self.group_executor.as_deref().filter(|_| task.executor.is_none())
+            if let Some(executor) = self.group_executor.as_deref()
+                && task.executor.is_none()
             {
                 bytes = bytes.map(|bytes| with_executor(&bytes, executor));
                 task.executor = Some(executor.clone());

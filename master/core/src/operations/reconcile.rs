@@ -35,15 +35,17 @@ impl Master {
             // If the call lists a known operation several times, answer only once, because each
             // answer contains a copy of the operation's resulting resources.
             let mut answered = BTreeSet::new();
-            let requested = call.operations.iter();
-            requested
-                .filter_map(|requested| match find_operation(&requested.operation_id.value) {
-                    Some(operation) => {
-                        answered.insert(operation.uuid).then(|| self.reconciled_status(operation))
-                    }
-                    None => Some(self.unknown_operation_status(requested)),
-                })
-                .collect()
+            let mut answers = Vec::new();
+            for requested in &call.operations {
+                let Some(operation) = find_operation(&requested.operation_id.value) else {
+                    answers.push(self.unknown_operation_status(requested));
+                    continue;
+                };
+                if answered.insert(operation.uuid) {
+                    answers.push(self.reconciled_status(operation));
+                }
+            }
+            answers
         };
         for status in answers {
             self.send_operation_status(framework_id, status, Position(0));

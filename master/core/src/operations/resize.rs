@@ -49,7 +49,11 @@ impl Resizes {
         frameworks: &mut Frameworks,
         output: &mut Output,
     ) -> Option<(String, Resources)> {
-        let (mut task, size) = task_of(operation, frameworks).filter(|_| !operation.ended())?;
+        let (mut task, size) = task_of(operation, frameworks)?;
+        if operation.ended() {
+            return None;
+        }
+
         self.previous.entry(operation.uuid).or_insert_with(|| task.resources.clone());
         task.is_resizing = true;
         let target = resized(&task, size);

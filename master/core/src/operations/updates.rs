@@ -37,7 +37,8 @@ impl Master {
         if !ended && terminal {
             self.end_operation(now, uuid, status.clone());
         }
-        if let Some(framework) = framework.as_ref().filter(|_| feedback) {
+
+        if feedback && let Some(framework) = &framework {
             if let Some(operation) = self.operations.get_mut(&uuid)
                 && status.uuid.is_some()
             {

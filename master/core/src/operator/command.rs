@@ -57,7 +57,8 @@ impl Master {
         command: OperatorCommand,
     ) {
         if let Err(refusal) = self.check_command(&command) {
-            return self.output.reply(request, Err(refusal));
+            self.output.reply(request, Err(refusal));
+            return;
         }
         let mut answer = Answer::Done;
         let outcome = match command {
@@ -77,12 +78,13 @@ impl Master {
             OperatorCommand::RecordMasterVersions(versions) => {
                 self.record_master_versions(versions)
             }
-            OperatorCommand::AddMaster(record) => {
-                self.add_master(record).map(|(node_id, committed)| {
+            OperatorCommand::AddMaster(record) => match self.add_master(record) {
+                Ok((node_id, committed)) => {
                     answer = Answer::Master { node_id };
-                    committed
-                })
-            }
+                    Ok(committed)
+                }
+                Err(refusal) => Err(refusal),
+            },
         };
         match outcome {
             Ok(committed) => self.output.reply_after(request, Ok(answer), committed),

@@ -24,7 +24,10 @@ impl Registry {
     /// # Errors
     /// Returns the first violation found.
     pub fn check_invariants(&self) -> Result<(), Violation> {
-        self.violations().into_iter().next().map_or(Ok(()), Err)
+        match self.violations().into_iter().next() {
+            Some(violation) => Err(violation),
+            None => Ok(()),
+        }
     }
 
     /// Returns all violations.
@@ -168,11 +171,13 @@ impl Registry {
 
     fn check_masters(&self, findings: &mut Findings) {
         let mut addresses = BTreeSet::new();
-        for master in self.masters.values().filter(|master| !addresses.insert(&master.address)) {
-            findings.add(
-                "masters-differ",
-                format!("two masters have the same address, {}", master.address),
-            );
+        for master in self.masters.values() {
+            if !addresses.insert(&master.address) {
+                findings.add(
+                    "masters-differ",
+                    format!("two masters have the same address, {}", master.address),
+                );
+            }
         }
         if self.masters.contains_key(&0) {
             findings.add(
@@ -292,7 +297,9 @@ mod tests {
         check(&|r| r.counters.next_master = 2, "master number 3 could be issued twice");
         check(&|r| r.counters.cluster_id.clear(), "no cluster id");
         let share_address = |r: &mut Registry| {
-            r.masters.values_mut().for_each(|master| master.address = "m:1".to_owned());
+            for master in r.masters.values_mut() {
+                master.address = "m:1".to_owned();
+            }
         };
         check(&share_address, "the same address, m:1");
         check(&|r| r.weights = [("eng".to_owned(), 1.0)].into(), "the stored weight 1");

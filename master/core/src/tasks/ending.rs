@@ -143,7 +143,10 @@ fn orphan_view(
 /// Returns the description of a task, or `None` if the task has ended.
 fn live_task_info(task: &AgentTask) -> Option<v1::TaskInfo> {
     let has_ended = task.latest.as_ref().is_some_and(|s| mezzo_types::is_terminal(s.state()));
-    v1::TaskInfo::decode(task.task_info.as_ref()).ok().filter(|_| !has_ended)
+    if has_ended {
+        return None;
+    }
+    v1::TaskInfo::decode(task.task_info.as_ref()).ok()
 }
 
 fn has_valid_id(info: &v1::TaskInfo) -> bool {

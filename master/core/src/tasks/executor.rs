@@ -250,9 +250,12 @@ impl Master {
         let runs_executor =
             self.agents.get(agent).is_some_and(|agent| agent.executors().contains_key(&executor));
         // Drop the message unless the framework is connected and this agent runs the executor.
-        let Some(stream) = stream.filter(|_| runs_executor) else {
-            self.statistics.messages_of_executors_invalid += 1;
-            return;
+        let stream = match stream {
+            Some(stream) if runs_executor => stream,
+            _ => {
+                self.statistics.messages_of_executors_invalid += 1;
+                return;
+            }
         };
         self.statistics.messages_of_executors_valid += 1;
         let forwarded = event::Message {

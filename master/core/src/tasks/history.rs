@@ -75,8 +75,10 @@ pub(crate) fn completed_views(
 fn completed_view(agent: &Agent, reported: &CompletedTask) -> Option<v1::Task> {
     let info = reported.task_info.as_ref()?;
     let executor = info.executor.as_ref().map(|executor| &executor.executor_id);
-    let mut ids = executor.map(|id| &id.value).into_iter().chain([&info.task_id.value]);
-    ids.try_for_each(|id| validation::id::check("id", id)).ok()?;
+    if let Some(executor) = executor {
+        validation::id::check("id", &executor.value).ok()?;
+    }
+    validation::id::check("id", &info.task_id.value).ok()?;
     size::task(info, info.encoded_len()).ok()?;
     let id = TaskId::from(&info.task_id);
     let statuses = storable_statuses(&reported.statuses, &id, agent.id());

@@ -62,7 +62,8 @@ impl Master {
         }
         if task.waits_for(&status) || task.has_acknowledged(&status) {
             self.handle_repeated_update(now, link, &framework, status, latest);
-            return self.manage_unattended(now, &framework);
+            self.manage_unattended(now, &framework);
+            return;
         }
         // The framework receives the full status. The master stores a truncated copy if it is
         // large.

@@ -44,8 +44,12 @@ fn full_disk_limits_what_subscriptions_write() {
         cluster.take_events(stream).iter().any(|event| event.subscribed.is_some())
     };
     set_disk_shortage(&mut cluster, Some(SHORTAGE));
-    let admitted =
-        (0..10).filter(|number| is_admitted(&mut cluster, info_with_name(*number))).count();
+    let mut admitted = 0;
+    for number in 0..10 {
+        if is_admitted(&mut cluster, info_with_name(number)) {
+            admitted += 1;
+        }
+    }
     assert_eq!(admitted, 4);
     let invented = Some(v1::FrameworkId { value: "invented".to_owned() });
     assert!(!is_admitted(&mut cluster, v1::FrameworkInfo { id: invented, ..info_with_name(0) }));

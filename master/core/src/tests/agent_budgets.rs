@@ -106,12 +106,12 @@ fn forgets_idle_agents_of_a_principal_that_registers_too_many() {
 #[test]
 fn refuses_idle_agents_beyond_the_budget_while_all_are_connected() {
     let mut cluster = cluster();
-    let ids: Vec<_> = (0..AGENTS_IN_BUDGET as u64)
-        .map(|link| {
-            cluster.advance(Duration::from_secs(1));
-            register(&mut cluster, link, "bob", None).expect("admitted")
-        })
-        .collect();
+    let mut ids = Vec::new();
+    for link in 0..AGENTS_IN_BUDGET as u64 {
+        cluster.advance(Duration::from_secs(1));
+        ids.push(register(&mut cluster, link, "bob", None).expect("admitted"));
+    }
+
     cluster.advance(Duration::from_secs(10));
     let refused = register(&mut cluster, 100, "bob", None).expect_err("the budget is used up");
     assert!(refused.starts_with("the agents of principal 'bob' take"), "{refused}");
@@ -122,12 +122,17 @@ fn refuses_idle_agents_beyond_the_budget_while_all_are_connected() {
 #[test]
 fn limits_how_fast_a_principal_registers_new_agents() {
     let mut cluster = cluster();
-    let admitted = (0..1000).take_while(|link| {
-        let result = register(&mut cluster, *link, "bob", None);
-        cluster.input(Input::LinkClosed { link: LinkId(*link) });
-        result.is_ok()
-    });
-    assert_eq!(admitted.count(), AGENTS_IN_BUDGET);
+    let mut admitted = 0;
+    for link in 0..1000 {
+        let result = register(&mut cluster, link, "bob", None);
+        cluster.input(Input::LinkClosed { link: LinkId(link) });
+        if result.is_err() {
+            break;
+        }
+        admitted += 1;
+    }
+    assert_eq!(admitted, AGENTS_IN_BUDGET);
+
     let refused = register(&mut cluster, 2000, "bob", None).expect_err("too fast");
     assert!(refused.contains("too fast"), "{refused}");
     register(&mut cluster, 2001, "ann", None).expect("another principal");

@@ -345,7 +345,10 @@ fn authorizes_reserve_by_role_and_unreserve_by_reserver() {
             ..v1::resource::ReservationInfo::default()
         };
         let mut resources = Resources::parse("cpus:1", "*").expect("resources").to_proto();
-        resources.iter_mut().for_each(|resource| resource.reservations = vec![reservation.clone()]);
+        for resource in &mut resources {
+            resource.reservations = vec![reservation.clone()];
+        }
+
         let mut operation =
             v1::offer::Operation { r#type: Some(kind as i32), ..v1::offer::Operation::default() };
         match kind {

@@ -122,7 +122,7 @@ fn greedy_framework_takes_only_its_share_of_hoarded_offers() {
     let (classic, _) = fixture.cluster.framework(in_role("classic"));
     fixture.cluster.advance(ROUND);
     for agent in 0..10 {
-        let expected = Vec::from_iter((agent >= 5).then_some(Reason::FairShare));
+        let expected = if agent >= 5 { vec![Reason::FairShare] } else { Vec::new() };
         assert_eq!(
             fixture.commit(&[(&format!("t{agent}"), agent, 4)]),
             Ok(expected),

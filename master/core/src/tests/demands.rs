@@ -207,7 +207,9 @@ impl World {
                 && demand.agent_id.as_ref().is_none_or(|only| only.value == *agent)
                 && !demand.excluded_agent_ids.contains(&offer.agent_id)
         });
-        let Some(position) = found.filter(|_| scheduler.avoided.as_ref() != Some(agent)) else {
+        let is_avoided = scheduler.avoided.as_ref() == Some(agent);
+        let chosen = if is_avoided { None } else { found };
+        let Some(position) = chosen else {
             let filters = Some(v1::Filters { refuse_seconds: Some(3600.0) });
             let decline = Some(call::Decline { offer_ids, filters });
             self.cluster

@@ -542,7 +542,8 @@ fn a_removed_framework_leaves_no_executor_behind() {
     let ended = FrameworkEnded { framework_id: id.value.clone() };
     world.cluster.send_from_agent(world.link, ToMaster::FrameworkEnded(ended));
     let (stream, id) = world.cluster.framework(framework_info(true));
-    (world.stream, world.id) = (stream, id);
+    world.stream = stream;
+    world.id = id;
     assert_eq!(world.free_resources(), world.parse_resources("cpus:4;mem:1024;disk:100"));
 }
 

@@ -263,23 +263,20 @@ fn operation_results_are_usable_in_same_accept() {
         panic!("{kinds:?}")
     };
     let sent = fixture.cluster.to_agents.remove(&fixture.link).expect("messages");
-    let positions: Vec<u64> = sent
-        .iter()
-        .map(|(message, after)| {
-            assert_eq!(
-                after.0,
-                (log_len + 2) as u64,
-                "each message waits for both entries: {message:?}"
-            );
-            match message {
-                ToAgent::ApplyOperation(apply) => apply.position,
-                ToAgent::RunTask(run) => run.position,
-                other => panic!("{other:?}"),
-            }
-            .expect("a position")
-            .sequence
-        })
-        .collect();
+    let mut positions: Vec<u64> = Vec::new();
+    for (message, after) in &sent {
+        assert_eq!(
+            after.0,
+            (log_len + 2) as u64,
+            "each message waits for both entries: {message:?}"
+        );
+        let position = match message {
+            ToAgent::ApplyOperation(apply) => apply.position,
+            ToAgent::RunTask(run) => run.position,
+            other => panic!("{other:?}"),
+        };
+        positions.push(position.expect("a position").sequence);
+    }
     assert_eq!(positions, [1, 2, 3], "operations and launches share one sequence");
     assert_eq!(tasks.placements[0].launch_sequence, 3);
     assert_eq!(operations.operations[1].launch_sequence, 2);

@@ -51,8 +51,11 @@ fn weight(role: &str, weight: f64) -> v1::WeightInfo {
 
 pub(super) fn quota(role: &str, guarantee: f64, limit: f64) -> QuotaConfig {
     let cpus = |value: f64| {
-        let amounts = (value >= 0.0).then(|| ("cpus".to_owned(), v1::value::Scalar { value }));
-        amounts.into_iter().collect()
+        if value >= 0.0 {
+            [("cpus".to_owned(), v1::value::Scalar { value })].into()
+        } else {
+            Default::default()
+        }
     };
     QuotaConfig {
         role: role.to_owned(),

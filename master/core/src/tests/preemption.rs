@@ -134,7 +134,9 @@ fn framework_that_suppresses_or_holds_an_offer_does_not_preempt() {
     let (stream, id) = fixture.cluster.framework(demanding(1.0));
     for (kind, victims) in [(call::Type::Suppress, 0), (call::Type::Revive, 1)] {
         fixture.cluster.call(stream, &id, kind, |_| {}).expect("the call should succeed");
-        (0..1000).for_each(|_| fixture.step());
+        for _ in 0..1000 {
+            fixture.step();
+        }
         assert_eq!(fixture.victims.len(), victims);
     }
 }
@@ -143,7 +145,10 @@ fn framework_that_suppresses_or_holds_an_offer_does_not_preempt() {
 fn unused_offer_doubles_the_wait() {
     let mut fixture = Fixture::new(1, preemptible(NONE), 4.0);
     let (stream, id) = fixture.cluster.framework(demanding(1.0));
-    (0..110).for_each(|_| fixture.step());
+    for _ in 0..110 {
+        fixture.step();
+    }
+
     let offer = fixture.cluster.take_offers(stream).remove(0);
     fixture.cluster.launch(
         stream,

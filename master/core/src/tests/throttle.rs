@@ -62,7 +62,10 @@ fn ms(count: u64) -> Duration {
 fn calls_are_carried_out_at_the_rate_and_in_order() {
     let mut cluster = cluster(&[("slow", Some((10.0, None)))], None);
     let slow = framework(&mut cluster, Some("slow"));
-    (0..5).for_each(|request| send(&mut cluster, &slow, request));
+
+    for request in 0..5 {
+        send(&mut cluster, &slow, request);
+    }
     assert_eq!(answered(&cluster, 0..5), [0], "the first call is not queued");
     cluster.advance(ms(99));
     assert_eq!(answered(&cluster, 0..5), [0]);
@@ -77,7 +80,9 @@ fn calls_are_carried_out_at_the_rate_and_in_order() {
     assert!(cluster.replies.values().all(|reply| *reply == Ok(Answer::Accepted)));
     // An idle period does not allow a burst of calls afterwards.
     cluster.advance(Duration::from_secs(60));
-    (10..13).for_each(|request| send(&mut cluster, &slow, request));
+    for request in 10..13 {
+        send(&mut cluster, &slow, request);
+    }
     assert_eq!(answered(&cluster, 10..13), [10]);
 }
 
@@ -85,7 +90,10 @@ fn calls_are_carried_out_at_the_rate_and_in_order() {
 fn late_timer_catches_up() {
     let mut cluster = cluster(&[("slow", Some((1000.0, None)))], None);
     let slow = framework(&mut cluster, Some("slow"));
-    (0..20).for_each(|request| send(&mut cluster, &slow, request));
+    for request in 0..20 {
+        send(&mut cluster, &slow, request);
+    }
+
     let late = cluster.now.advanced(ms(10));
     cluster.now = late;
     cluster.master.handle_timeout(late);
@@ -130,7 +138,10 @@ fn unlisted_principals_share_default_limit() {
 fn calls_beyond_the_capacity_are_dropped_with_an_error_event() {
     let mut cluster = cluster(&[("slow", Some((2.5, Some(2))))], None);
     let slow = framework(&mut cluster, Some("slow"));
-    (0..4).for_each(|request| send(&mut cluster, &slow, request));
+    for request in 0..4 {
+        send(&mut cluster, &slow, request);
+    }
+
     let message = "Call REVIVE dropped: capacity(2) exceeded: too many calls of frameworks of principal \
          'slow' are already queued for their rate limit of 2.5 per second; send fewer calls";
     let dropped = Some(&Err(Refusal::unavailable(message)));
@@ -151,7 +162,10 @@ fn calls_beyond_the_capacity_are_dropped_with_an_error_event() {
 fn memory_of_queued_calls_is_limited() {
     let mut cluster = cluster(&[("slow", Some((1.0, None)))], None);
     let slow = framework(&mut cluster, Some("slow"));
-    (0..5).for_each(|request| send_with(&mut cluster, &slow, request, 20 << 20));
+
+    for request in 0..5 {
+        send_with(&mut cluster, &slow, request, 20 << 20);
+    }
     assert_eq!(answered(&cluster, 0..5), [0, 4], "three calls of 20 MiB are queued");
     let Err(Refusal { kind: RefusalKind::Unavailable, message: reason }) =
         &cluster.replies[&RequestId(4)]
@@ -178,7 +192,10 @@ fn zero_capacity_queues_no_calls() {
 fn answers_queued_calls_of_disconnected_framework() {
     let mut cluster = cluster(&[("slow", Some((1.0, None)))], None);
     let slow = framework(&mut cluster, Some("slow"));
-    (0..3).for_each(|request| send(&mut cluster, &slow, request));
+    for request in 0..3 {
+        send(&mut cluster, &slow, request);
+    }
+
     cluster.input(Input::StreamClosed { stream: slow.0 });
     cluster.advance(Duration::from_secs(2));
     assert_eq!(answered(&cluster, 0..3), [0, 1, 2]);
@@ -206,10 +223,14 @@ fn counts(cluster: &Cluster, principal: &str) -> Option<(u64, u64)> {
 fn calls_are_counted_per_principal_while_it_has_frameworks() {
     let mut cluster = cluster(&[("slow", Some((1.0, Some(1))))], None);
     assert_eq!(counts(&cluster, "slow"), None);
-    let (slow, other) =
-        (framework(&mut cluster, Some("slow")), framework(&mut cluster, Some("slow")));
+
+    let slow = framework(&mut cluster, Some("slow"));
+    let other = framework(&mut cluster, Some("slow"));
     assert_eq!(counts(&cluster, "slow"), Some((0, 0)));
-    (0..3).for_each(|request| send(&mut cluster, &slow, request));
+
+    for request in 0..3 {
+        send(&mut cluster, &slow, request);
+    }
     assert_eq!(counts(&cluster, "slow"), Some((3, 1)), "one call was dropped and one is queued");
     cluster.advance(Duration::from_secs(1));
     assert_eq!(counts(&cluster, "slow"), Some((3, 2)));

@@ -159,13 +159,12 @@ fn reconciliation_follows_mesos_rules() {
         cluster
             .call(stream, &id, call::Type::Reconcile, |c| c.reconcile = Some(call))
             .expect("accepted");
-        let statuses = cluster.take_statuses(stream);
-        statuses.into_iter().next().map(|status| {
-            assert_eq!(status.source(), Source::Master);
-            assert_eq!(status.reason(), Reason::Reconciliation);
-            assert_eq!(status.uuid, None);
-            status.state()
-        })
+
+        let status = cluster.take_statuses(stream).into_iter().next()?;
+        assert_eq!(status.source(), Source::Master);
+        assert_eq!(status.reason(), Reason::Reconciliation);
+        assert_eq!(status.uuid, None);
+        Some(status.state())
     };
     assert_eq!(reconcile(&mut cluster, "t", None), Some(TaskState::TaskRunning));
     assert_eq!(reconcile(&mut cluster, "no", Some(&agent)), Some(TaskState::TaskGone));

@@ -45,7 +45,10 @@ fn validate_lifecycle(lifecycle: &v1::task_info::Lifecycle) -> Result<(), Refusa
     if let Some(check) = &lifecycle.readiness_check {
         validate_health_check("lifecycle.readiness_check", check)?;
     }
-    lifecycle.pre_stop.iter().try_for_each(|command| check_command("lifecycle.pre_stop", command))
+    if let Some(command) = &lifecycle.pre_stop {
+        check_command("lifecycle.pre_stop", command)?;
+    }
+    Ok(())
 }
 
 fn validate_health_check(field: &str, check: &v1::HealthCheck) -> Result<(), Refusal> {
@@ -396,7 +399,10 @@ mod tests {
             command(|c| c.value = None),
             "health_check.command has no 'value': set it to the shell command to run"
         );
-        let error = command(|c| (c.value, c.shell) = (None, Some(false)));
+        let error = command(|c| {
+            c.value = None;
+            c.shell = Some(false);
+        });
         assert!(error.ends_with("set it to the path of the program"), "{error}");
         assert!(command(|c| c.value = Some("a\0".into())).contains("a zero byte"));
         let error = variable(|v| v.value = None);
@@ -405,7 +411,8 @@ mod tests {
         assert!(variable(|v| v.name = "A=".into()).contains("an invalid name"));
         let secret = |v: &mut v1::environment::Variable| {
             v.r#type = Some(VariableType::Secret as i32);
-            (v.value, v.secret) = (None, Some(v1::Secret::default()));
+            v.value = None;
+            v.secret = Some(v1::Secret::default());
         };
         assert!(variable(secret).contains("type SECRET, which"));
         assert!(variable(|v| v.r#type = Some(VariableType::Unknown as i32)).contains("UNKNOWN"));

@@ -82,7 +82,10 @@ fn check_user(
     let field = format!("{subject}: {field}");
     // With an image, the user may have the form `user:group`.
     let parts = if request.image.is_some() { 2 } else { 1 };
-    user.splitn(parts, ':').try_for_each(|name| super::framework::check_user_name(&field, name))?;
+    for name in user.splitn(parts, ':') {
+        super::framework::check_user_name(&field, name)?;
+    }
+
     if context.root_submissions {
         return Ok(());
     }

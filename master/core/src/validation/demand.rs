@@ -99,14 +99,18 @@ fn quantities(field: &str, message: &scheduler::Demand) -> Result<Quantities, Re
     let mut quantities = Quantities::new();
     for (name, amount) in &message.quantities {
         let value = amount.value;
-        let Some(amount) = Scalar::from_f64(value).ok().filter(|_| value >= 0.0) else {
-            let name = crate::size::shortened(name);
-            return Err(invalid!(
-                "invalid amount {value} for resource '{name}' in {field}.quantities: must be \
-                 between 0 and 10^12"
-            ));
-        };
-        quantities.add(&ResourceName::from(name.as_str()), amount);
+        match Scalar::from_f64(value) {
+            Ok(amount) if value >= 0.0 => {
+                quantities.add(&ResourceName::from(name.as_str()), amount);
+            }
+            _ => {
+                let name = crate::size::shortened(name);
+                return Err(invalid!(
+                    "invalid amount {value} for resource '{name}' in {field}.quantities: must be \
+                     between 0 and 10^12"
+                ));
+            }
+        }
     }
     Ok(quantities)
 }

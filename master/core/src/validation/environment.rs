@@ -35,12 +35,12 @@ fn check_variable(variable_label: &str, variable: &Variable) -> Result<(), Refus
         )),
         (Type::Secret, None, Some(secret)) => {
             check_secret(variable_label, secret)?;
-            match secret.value.as_ref().is_some_and(|value| value.data.contains(&0)) {
-                true => Err(invalid!(
+            if secret.value.as_ref().is_some_and(|value| value.data.contains(&0)) {
+                return Err(invalid!(
                     "{variable_label} has a 'secret.value' with a zero byte, which is not allowed in an environment variable"
-                )),
-                false => Ok(()),
+                ));
             }
+            Ok(())
         }
         (Type::Value, Some(_), None) => Ok(()),
     }

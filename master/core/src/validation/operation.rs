@@ -37,7 +37,9 @@ pub(crate) fn check(operation: &ResourceOperation, context: &Context<'_>) -> Res
     check_allocation_role(operation, context)?;
     match operation {
         ResourceOperation::Reserve { source, resources } => {
-            resources.iter().try_for_each(|resource| check_reserve(resource, context))?;
+            for resource in resources.iter() {
+                check_reserve(resource, context)?;
+            }
             check_added_reservations(source, resources, context)
         }
         ResourceOperation::Create { volumes } => check_create(volumes, context),

@@ -148,14 +148,16 @@ impl Terminal {
             self.undrawn_bytes = 0;
         }
         let message = self.responses.message().await?.and_then(|response| response.message);
-        Ok(message.map(|message| match message {
+        let Some(message) = message else { return Ok(None) };
+        let event = match message {
             Response::Started(_) => Event::Started { id: self.id.clone() },
             Response::Stdout(data) | Response::Stderr(data) => {
                 self.undrawn_bytes += data.len();
                 Event::Output { data: BASE64_STANDARD.encode(data), paused: self.is_paused() }
             }
             Response::Exited(end) => Event::Exited { code: end.code, message: end.message },
-        }))
+        };
+        Ok(Some(event))
     }
 
     fn is_paused(&self) -> bool {

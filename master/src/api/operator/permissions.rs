@@ -27,16 +27,15 @@ pub(super) fn check(caller: &Caller, call: &Call) -> Result<(), AccessDenied> {
             let roles = quotas.map(|quota| quota.role.as_str());
             caller.acls().check_each(caller.name(), Action::UpdateQuotas, roles)
         }
-        Type::SetQuota => call.set_quota.iter().try_for_each(|set| {
-            check_object(
-                Action::UpdateQuotas,
-                set.quota_request.role.as_deref().unwrap_or(UNRESERVED_ROLE),
-            )
-        }),
-        Type::RemoveQuota => call
-            .remove_quota
-            .iter()
-            .try_for_each(|remove| check_object(Action::UpdateQuotas, &remove.role)),
+        Type::SetQuota => {
+            let Some(set) = &call.set_quota else { return Ok(()) };
+            let role = set.quota_request.role.as_deref().unwrap_or(UNRESERVED_ROLE);
+            check_object(Action::UpdateQuotas, role)
+        }
+        Type::RemoveQuota => {
+            let Some(remove) = &call.remove_quota else { return Ok(()) };
+            check_object(Action::UpdateQuotas, &remove.role)
+        }
         Type::UpdateMaintenanceSchedule => check_all(Action::UpdateMaintenanceSchedules),
         Type::StartMaintenance => check_all(Action::StartMaintenances),
         Type::StopMaintenance => check_all(Action::StopMaintenances),

@@ -157,6 +157,9 @@ fn read_role(
             None => changes.removed.push(*address),
         }
     }
-    (changes != RoleAddresses::default())
-        .then(|| RoleAddresses { role: role.to_owned(), ..changes })
+
+    if changes == RoleAddresses::default() {
+        return None;
+    }
+    Some(RoleAddresses { role: role.to_owned(), ..changes })
 }

@@ -264,8 +264,11 @@ impl World {
     }
 
     fn expand_template(&self, template: &str) -> String {
-        let template = template.replace("RESERVED", RESERVED).replace("VOLUME", VOLUME);
-        self.ids.iter().fold(template, |text, (name, id)| text.replace(name, id))
+        let mut text = template.replace("RESERVED", RESERVED).replace("VOLUME", VOLUME);
+        for (name, id) in &self.ids {
+            text = text.replace(name, id);
+        }
+        text
     }
 
     fn scheduler_call(&self, kind: scheduler::call::Type, body: &str) -> Call {

@@ -145,7 +145,9 @@ pub(super) fn repair_framework_state(
             .consequences
             .push("frameworks lose stored keys, such as the definitions of apps".to_owned());
     }
-    if let Some(value) = meta.get_mut(COUNTERS_KEY).filter(|_| !report.is_intact())
+
+    if !report.is_intact()
+        && let Some(value) = meta.get_mut(COUNTERS_KEY)
         && let Ok(mut counters) = Counters::decode(value.as_slice())
     {
         FreshIds::at(Clock::start().now()).skip_revisions(&mut counters);

@@ -36,7 +36,8 @@ impl State {
             let index =
                 FrameworkIndex { position, tasks: HashMap::new(), executors: HashMap::new() };
             self.framework_index.insert(id, index);
-            return self.publish(EventData::FrameworkAdded(facts));
+            self.publish(EventData::FrameworkAdded(facts));
+            return;
         };
         if entry.facts == facts {
             return;

@@ -39,8 +39,8 @@ impl State {
                 let status = task.statuses.last().cloned().map(Arc::new);
                 let change = TaskChange { framework: &framework, id: &id, state, status };
                 let appends = task.statuses.len() <= 1;
-                return self
-                    .change_task(change, |before| TaskEntry::new(task, appends.then_some(before)));
+                self.change_task(change, |before| TaskEntry::new(task, appends.then_some(before)));
+                return;
             }
             None => {}
         }
@@ -133,10 +133,11 @@ impl State {
         };
         let Some(old) = from.get(old_position) else { return };
         let facts = &entry.facts;
-        let updated_event = self
-            .has_subscribers
-            .then(|| task_updated_event(task_index, facts, old, state, &status));
-        let updated_event = updated_event.flatten();
+        let updated_event = if self.has_subscribers {
+            task_updated_event(task_index, facts, old, state, &status)
+        } else {
+            None
+        };
         let new = make(old);
         // Decoding the task's resources is expensive, so do it only if the state change makes the
         // task acquire or release them.

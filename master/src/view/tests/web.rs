@@ -46,7 +46,9 @@ fn timed_task(number: u32, state: TaskState, time: u32) -> ViewChange {
 fn view_with_tasks(count: u32) -> View {
     let view = View::default();
     view.apply(framework("f"));
-    (0..count).for_each(|number| view.apply(timed_task(number, TaskState::TaskRunning, number)));
+    for number in 0..count {
+        view.apply(timed_task(number, TaskState::TaskRunning, number));
+    }
     view
 }
 
@@ -261,7 +263,8 @@ fn detached_and_ended_frameworks_cause_no_warning() {
     for (id, timeout) in [("detached", 1e9), ("crashed", 60.0)] {
         let mut change = framework(id);
         if let ViewChange::Framework { info, connected, .. } = &mut change {
-            (info.failover_timeout, *connected) = (Some(timeout), false);
+            info.failover_timeout = Some(timeout);
+            *connected = false;
         }
         view.apply(change);
     }
@@ -274,7 +277,10 @@ fn detached_and_ended_frameworks_cause_no_warning() {
 #[test]
 fn map_of_large_cluster_merges_agents() {
     let view = view_with_tasks(2);
-    (0..1000).for_each(|number| view.apply(agent(&format!("a{number}"), AgentState::Active)));
+    for number in 0..1000 {
+        view.apply(agent(&format!("a{number}"), AgentState::Active));
+    }
+
     let map = ask(&source(&view), "map", &json!({}));
     assert_eq!(column(&map, "agents"), json!(vec![4; 250]));
     assert_eq!((&map[0]["taskCount"], &map[0]["tasks"]), (&json!(2), &json!([])));
@@ -284,7 +290,9 @@ fn map_of_large_cluster_merges_agents() {
 fn roles_form_tree_and_divide_shares_by_weight() {
     let view = view_with_tasks(1);
     view.apply(agent("a0", AgentState::Active));
-    ["f/x", "f-y"].into_iter().for_each(|id| view.apply(framework(id)));
+    for id in ["f/x", "f-y"] {
+        view.apply(framework(id));
+    }
     view.apply(ViewChange::Weights([("role-f".to_owned(), 3.0)].into()));
     let roles = &ask(&source(&view), "window", &window("roles"))["rows"];
     assert_eq!(column(roles, "name"), json!(["role-f", "role-f/x", "role-f-y"]));
@@ -309,8 +317,10 @@ fn relay_gets_only_authenticated_principals_and_no_reported_frameworks() {
     ] {
         let mut change = framework(id);
         if let ViewChange::Framework { info, owner, .. } = &mut change {
-            (info.name, info.principal) = (marathon.to_string(), Some(marathon.to_string()));
-            (info.webui_url, *owner) = (Some(id.to_owned()), evidence);
+            info.name = marathon.to_string();
+            info.principal = Some(marathon.to_string());
+            info.webui_url = Some(id.to_owned());
+            *owner = evidence;
         }
         view.apply(change);
     }

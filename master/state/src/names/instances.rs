@@ -121,10 +121,13 @@ fn of_task(
     {
         return None;
     }
-    let (host_ports, mut ports) = match own_networks.is_empty() {
-        true if declared.is_empty() => (allocated_ports(task), Vec::new()),
-        true => (declared.to_vec(), Vec::new()),
-        false => split_ports(&own_networks, declared, task.agent_address?),
+
+    let (host_ports, mut ports) = if !own_networks.is_empty() {
+        split_ports(&own_networks, declared, task.agent_address?)
+    } else if declared.is_empty() {
+        (allocated_ports(task), Vec::new())
+    } else {
+        (declared.to_vec(), Vec::new())
     };
     let all = own_networks.iter().flat_map(|network| {
         network.ip_addresses.iter().map(|ip| (network.name(), ip.ip_address()))
@@ -153,12 +156,14 @@ fn split_ports(
     declared: &[Port],
     agent: IpAddr,
 ) -> (Vec<Port>, Vec<Port>) {
-    let mut unmapped = declared.to_vec();
     let mappings = networks.iter().flat_map(|network| &network.port_mappings).take(PORTS_MAX);
     let mappings = mappings
         .filter_map(|it| PortMapping::parse(it.host_port, it.container_port, it.protocol()).ok())
         .filter(|mapping| mapping.host_ip.is_none_or(|address| address == agent));
-    let mapped = Vec::from_iter(mappings.map(|mapping| {
+
+    let mut mapped = Vec::new();
+    let mut unmapped = declared.to_vec();
+    for mapping in mappings {
         let protocol = mapping.protocol.as_str().to_owned();
         let is_mapped = |port: &Port| {
             [mapping.host_port, mapping.container_port].map(u32::from).contains(&port.number)
@@ -166,7 +171,11 @@ fn split_ports(
         };
         unmapped.retain(|port| !is_mapped(port));
         let name = declared.iter().find(|port| is_mapped(port)).map(|port| port.name.clone());
-        Port { number: mapping.host_port.into(), protocol, name: name.unwrap_or_default() }
-    }));
+        mapped.push(Port {
+            number: mapping.host_port.into(),
+            protocol,
+            name: name.unwrap_or_default(),
+        });
+    }
     (mapped, unmapped)
 }

@@ -154,7 +154,11 @@ impl Zones {
         records: &Records,
         zone: &str,
     ) -> Option<(&String, &BTreeSet<FrameworkId>)> {
-        let members = self.members.get(zone).filter(|_| !RESERVED.contains(&zone))?;
+        if RESERVED.contains(&zone) {
+            return None;
+        }
+
+        let members = self.members.get(zone)?;
         let (principal, siblings) = match (self.bound.get(zone), records.get(&keys::zone(zone))) {
             // Anonymous schedulers, as in `mezzo dev`, can subscribe only if the masters require no
             // authentication.

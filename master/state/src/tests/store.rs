@@ -143,8 +143,12 @@ fn full_disk_admits_only_a_few_leases_and_deletions() {
         Err(StateError::DiskFull(Refusal::unavailable("full")))
     );
     let deletion = write([delete(&"k".repeat(1000))]);
-    let admitted =
-        (0..1000).filter(|_| masters.call_as("ann", epoch, deletion.clone()).is_ok()).count();
+    let mut admitted = 0;
+    for _ in 0..1000 {
+        if masters.call_as("ann", epoch, deletion.clone()).is_ok() {
+            admitted += 1;
+        }
+    }
     assert!((200..300).contains(&admitted), "{admitted}");
 }
 

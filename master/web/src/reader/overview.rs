@@ -142,7 +142,10 @@ fn suspects(agents: &[Arc<dyn Agent>]) -> Vec<Notice> {
 }
 
 fn held_spares(agents: &[Arc<dyn Agent>]) -> Option<Notice> {
-    agents.iter().any(|agent| agent.has_spares_held()).then(|| Notice {
+    if !agents.iter().any(|agent| agent.has_spares_held()) {
+        return None;
+    }
+    Some(Notice {
         severity: Severity::Warning,
         message: "Spares are held back, because too many agents fell silent together".to_owned(),
         target: Target::List { table: Table::Agents, state: AgentState::Suspect.name() },

@@ -125,7 +125,7 @@ fn row(reader: &Reader<'_>, (framework, task): Found<'_>) -> TaskRow {
         role: allocation_role(&resources).to_owned(),
         resources: Amounts(resources.quantities()),
         started_at: task.started_at(),
-        ended_at: status.timestamp.filter(|_| is_terminal(status.state())),
+        ended_at: if is_terminal(status.state()) { status.timestamp } else { None },
         message: shortened(status.message()).to_owned(),
     }
 }

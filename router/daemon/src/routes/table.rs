@@ -82,7 +82,8 @@ impl Table {
         let apps = Vec::from_iter(owners.filter_map(|id| self.apps.get(id)));
         if apps.is_empty() {
             self.owners.remove(&key);
-            return self.router.remove(&table_key);
+            self.router.remove(&table_key);
+            return;
         }
         // The settings of the apps differ only while an update of their group arrives.
         let mut route = Route { on_demand: self.on_demand(&key), ..Route::default() };

@@ -49,7 +49,8 @@ impl Sender {
                 "dropped {}: not connected to a master",
                 call.r#type().as_str_name()
             ));
-            return fail(None);
+            fail(None);
+            return;
         };
         let in_flight = self.in_flight.clone().read_owned().await;
         let response = calls.pipeline(call).await;

@@ -49,15 +49,15 @@ impl Subscription {
                 subscribed => break subscribed?,
             }
         };
-        let (local_updates, unconfirmed) = Default::default();
+
         Ok(Self {
             calls,
             events,
             sender,
             is_registered: false,
             dropped_state,
-            local_updates,
-            unconfirmed,
+            local_updates: VecDeque::new(),
+            unconfirmed: HashMap::default(),
         })
     }
 
@@ -134,7 +134,9 @@ impl Callbacks for Subscription {
                         event => event?,
                     },
                     launches = self.sender.failed_launches() => {
-                        launches.into_iter().for_each(|launch| self.record(launch));
+                        for launch in launches {
+                            self.record(launch);
+                        }
                         self.events.reconcile(self.unconfirmed.clone());
                         continue;
                     }

@@ -42,8 +42,12 @@ fn restore_keeps_newer_tasks_and_their_routes_until_they_are_adopted() {
     };
     wait("the scheduler to find the tasks", || {
         serves_all();
-        let apps = fixture.marathon.request("GET", "/mezzo/v1/apps", &json!(null)).ok()?;
-        let apps = (apps.status == 200).then(|| apps.json())?;
+        let reply = fixture.marathon.request("GET", "/mezzo/v1/apps", &json!(null)).ok()?;
+        if reply.status != 200 {
+            return None;
+        }
+
+        let apps = reply.json();
         let state = |index: usize| (apps[index]["held"] == true, apps[index]["ready"] == 1);
         ([0, 1, 2].map(state) == [(true, true), (false, true), (true, true)]).then_some(())
     });

@@ -119,7 +119,9 @@ impl World {
             return;
         }
         let framework = self.frameworks.get(index);
-        if let Some(id) = framework.and_then(|f| f.id.clone()).filter(|_| tape.byte() < 240) {
+        if let Some(id) = framework.and_then(|f| f.id.clone())
+            && tape.byte() < 240
+        {
             call.framework_id = Some(id);
         }
         let stream = match tape.byte() {
@@ -143,14 +145,15 @@ impl World {
             pieces.push(resource.clone());
             for max_amount in [1.0, 0.25] {
                 let mut piece = resource.clone();
-                piece
-                    .scalar
-                    .iter_mut()
-                    .for_each(|scalar| scalar.value = scalar.value.min(max_amount));
+                if let Some(scalar) = &mut piece.scalar {
+                    scalar.value = scalar.value.min(max_amount);
+                }
                 pieces.push(piece);
             }
             let mut reserved = resource.clone();
-            reserved.scalar.iter_mut().for_each(|scalar| scalar.value = scalar.value.min(1.0));
+            if let Some(scalar) = &mut reserved.scalar {
+                scalar.value = scalar.value.min(1.0);
+            }
             reserved.reservations.push(v1::resource::ReservationInfo {
                 r#type: Some(v1::resource::reservation_info::Type::Dynamic as i32),
                 role: Some("web".to_owned()),

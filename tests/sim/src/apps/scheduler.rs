@@ -106,7 +106,8 @@ impl World {
                 // A master with a full disk refuses this call, and the shell repeats it later with
                 // the calls that depend on it. A new subscription has the same effect.
                 if call.update_framework.is_some() && self.master_disk_full {
-                    return self.break_app_stream();
+                    self.break_app_stream();
+                    return;
                 }
                 self.note(format_args!("master {master} < apps: {}", describe::call(&call)));
                 self.master_request(master, |request| mezzo_master_core::Input::Call {
@@ -121,7 +122,11 @@ impl World {
 
     fn subscribe_apps(&mut self) {
         let Some(apps) = self.apps.as_mut().filter(|apps| apps.stream.is_none()) else { return };
-        let Some(master) = self.leader else { return self.subscribe_apps_later() };
+        let Some(master) = self.leader else {
+            self.subscribe_apps_later();
+            return;
+        };
+
         let conn = self.network.open(Client::Apps, master);
         apps.stream = Some(conn);
         let framework_info = apps.info();

@@ -39,12 +39,14 @@ impl World {
         };
         if self.settling {
             self.schedule_tick(number, 5_000 * MS);
-            return self.wind_down(number);
+            self.wind_down(number);
+            return;
         }
         self.schedule_tick(number, pause);
         let framework = &mut self.frameworks[number];
         if framework.profile == Profile::Lying && framework.rng.chance(60) {
-            return self.send_invalid_call(number);
+            self.send_invalid_call(number);
+            return;
         }
         match framework.rng.weighted(&[1, 3, 12]) {
             Some(0) => return self.commit_gang(number),
@@ -225,7 +227,7 @@ impl World {
             let name = format!("t{}", framework.next_task);
             let endless = framework.rng.chance(25);
             let behaviour = Behaviour {
-                run_time_ms: (!endless).then(|| framework.rng.skewed(1, 20_000)),
+                run_time_ms: if endless { None } else { Some(framework.rng.skewed(1, 20_000)) },
                 exit_code: if framework.rng.chance(70) { 0 } else { 1 },
                 exits_on_sigterm: framework.rng.chance(80),
             };
@@ -238,7 +240,8 @@ impl World {
                 killed: false,
             };
             framework.tasks.insert(name.clone(), known_task);
-            let limit = framework.rng.chance(10).then(|| framework.rng.between(1, 5_000));
+            let has_limit = framework.rng.chance(10);
+            let limit = if has_limit { Some(framework.rng.between(1, 5_000)) } else { None };
             tasks.push(task(&name, &offer.agent_id, resources, behaviour, limit));
         }
         operations.extend(framework.random_group(&mut tasks, &unused));

@@ -81,10 +81,9 @@ impl World {
             framework.tasks.iter().filter(|(_, task)| task.state == TaskState::TaskRunning);
         let running = Vec::from_iter(running.map(|(id, _)| id.clone()));
         let Some(value) = framework.rng.pick(&running).cloned() else { return };
-        let operation_id = framework
-            .rng
-            .chance(60)
-            .then(|| v1::OperationId { value: format!("r{}", self.now_ns) });
+
+        let has_id = framework.rng.chance(60);
+        let operation_id = has_id.then(|| v1::OperationId { value: format!("r{}", self.now_ns) });
         let resize = call::Resize {
             operation_id,
             task_id: v1::TaskId { value },

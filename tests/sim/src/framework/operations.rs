@@ -115,7 +115,7 @@ impl Framework {
             resource.disk.as_ref().is_some_and(|disk| disk.persistence.is_some())
         };
         let index = unused.iter().position(is_volume)?;
-        self.rng.chance(60).then(|| unused.remove(index))
+        if self.rng.chance(60) { Some(unused.remove(index)) } else { None }
     }
 }
 

@@ -31,7 +31,8 @@ impl Invariant for Bounded {
             Fact::Step { now_ns, queued_events } => {
                 let second = now_ns / 1_000_000_000;
                 if second != self.second {
-                    (self.second, self.events) = (second, 0);
+                    self.second = second;
+                    self.events = 0;
                 }
                 self.events += 1;
                 if self.events > EVENTS_PER_SECOND_MAX

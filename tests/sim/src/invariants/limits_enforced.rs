@@ -59,10 +59,10 @@ impl LimitsEnforced {
         // the reservations in the host's total, so they need not match the reservations of the
         // running tasks.
         let amounts_fit = total.quantities().contains(&used.quantities());
-        match amounts_fit && total.ports().contains(&used.ports()) {
-            true => Ok(()),
-            false => Err(format!("host {agent} has {total}, but {used} is in use")),
+        if amounts_fit && total.ports().contains(&used.ports()) {
+            return Ok(());
         }
+        Err(format!("host {agent} has {total}, but {used} is in use"))
     }
 }
 
@@ -112,9 +112,12 @@ impl Invariant for LimitsEnforced {
             }
             Fact::SentToMaster { agent, message: ToMaster::StatusUpdate(update), .. } => {
                 let Some(status) = &update.status else { return Ok(()) };
+                if !is_terminal(status.state()) {
+                    return Ok(());
+                }
+
                 let id = status.container_status.as_ref().and_then(|c| c.container_id.as_ref());
-                let id = id.map(ContainerId::from).filter(|_| is_terminal(status.state()));
-                let running = id.is_some_and(|id| {
+                let running = id.map(ContainerId::from).is_some_and(|id| {
                     self.running.get(agent).is_some_and(|containers| containers.contains_key(&id))
                 });
                 if running {

@@ -147,7 +147,9 @@ impl Invariant for NoVolumeLost {
                     }
                 }
                 Some(Kind::PutOperations(put)) => {
-                    put.operations.iter().for_each(|placement| self.record_operation(placement));
+                    for placement in &put.operations {
+                        self.record_operation(placement);
+                    }
                 }
                 _ => {}
             },

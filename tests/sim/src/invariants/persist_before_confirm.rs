@@ -42,12 +42,12 @@ impl PersistBeforeConfirm {
             ToAgent::Registered(registered) => {
                 let id = AgentId::from(registered.agent_id.as_str());
                 self.agent_ids.insert(agent, id.to_string());
-                match registry.agents.contains_key(&id) {
-                    true => Ok(()),
-                    false => Err(format!(
+                if !registry.agents.contains_key(&id) {
+                    return Err(format!(
                         "agent {id} is told that it is registered, but the log has no record of it"
-                    )),
+                    ));
                 }
+                Ok(())
             }
             ToAgent::RunTask(run) => {
                 let owner = run.framework_info.as_ref().and_then(|info| info.id.as_ref());
@@ -65,12 +65,10 @@ impl PersistBeforeConfirm {
                     (placement.launch_term, placement.launch_sequence)
                         == (position.term, position.sequence)
                 });
-                match has_placement || removed {
-                    true => Ok(()),
-                    false => Err(format!(
-                        "task {key:?} is launched, but the log has no placement for it"
-                    )),
+                if has_placement || removed {
+                    return Ok(());
                 }
+                Err(format!("task {key:?} is launched, but the log has no placement for it"))
             }
             ToAgent::Acknowledge(acknowledge) => {
                 let Some(key) = self.terminal_updates.get(acknowledge.uuid.as_ref()) else {
@@ -82,14 +80,12 @@ impl PersistBeforeConfirm {
                 // it belongs to a different launch with the same task id.
                 let agent_id = self.agent_ids.get(&agent);
                 let stored_placement = registry.placements.get(&key);
-                match stored_placement
-                    .is_some_and(|placement| Some(&placement.agent_id) == agent_id)
-                {
-                    false => Ok(()),
-                    true => Err(format!(
+                if stored_placement.is_some_and(|placement| Some(&placement.agent_id) == agent_id) {
+                    return Err(format!(
                         "the agent is allowed to forget task {key:?}, but the log still has its placement"
-                    )),
+                    ));
                 }
+                Ok(())
             }
             _ => Ok(()),
         }
@@ -145,10 +141,10 @@ fn check_sent_to_master(
             // and its missing container status.
             let is_kill_answer = status.reason() == v1::task_status::Reason::ExecutorTerminated
                 && status.container_status.is_none();
-            match is_kill_answer || persisted_uuids.contains(status.uuid()) {
-                true => Ok(()),
-                false => Err(format!("an update of task {key:?} is sent before it is persisted")),
+            if is_kill_answer || persisted_uuids.contains(status.uuid()) {
+                return Ok(());
             }
+            Err(format!("an update of task {key:?} is sent before it is persisted"))
         }
         _ => Ok(()),
     }
@@ -168,28 +164,29 @@ impl Invariant for PersistBeforeConfirm {
                 // Skip offers of a deposed leader, which may offer an agent that the new leader has
                 // removed. Such an offer is harmless, because a deposed leader cannot commit an
                 // ACCEPT.
-                let offers = event.offers.iter().filter(|_| !deposed);
-                for offer in offers.flat_map(|offers| &offers.offers) {
-                    let id = AgentId::from(&offer.agent_id);
-                    if !registry.agents.contains_key(&id) {
-                        return Err(format!(
-                            "agent {id} is offered, but the log has no record of it"
-                        ));
+                if !deposed && let Some(offers) = &event.offers {
+                    for offer in &offers.offers {
+                        let id = AgentId::from(&offer.agent_id);
+                        if !registry.agents.contains_key(&id) {
+                            return Err(format!(
+                                "agent {id} is offered, but the log has no record of it"
+                            ));
+                        }
                     }
                 }
                 let Some(subscribed) = &event.subscribed else { return Ok(()) };
                 let id = FrameworkId::from(&subscribed.framework_id);
-                match registry.frameworks.contains_key(&id) {
-                    true => Ok(()),
-                    false => Err(format!(
+                if !registry.frameworks.contains_key(&id) {
+                    return Err(format!(
                         "framework {id} is subscribed, but the log has no record of it"
-                    )),
+                    ));
                 }
+                Ok(())
             }
             Fact::FrameworkReceives { id: Some(id), event, .. } => {
                 let Some(update) = &event.update else { return Ok(()) };
-                if let (Some(uuid), true) =
-                    (&update.status.uuid, is_terminal(update.status.state()))
+                if let Some(uuid) = &update.status.uuid
+                    && is_terminal(update.status.state())
                 {
                     let key = (id.to_string(), update.status.task_id.value.clone());
                     self.terminal_updates.insert(uuid.to_vec(), key);

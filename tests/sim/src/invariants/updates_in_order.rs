@@ -54,9 +54,10 @@ impl UpdatesInOrder {
             // Find the previous update of the same launch. A record without a container id belongs
             // to a launch that the agent rejected. Such a launch has only one update, so there is
             // no previous update.
-            let previous = match record.container_id.is_empty() {
-                true => None,
-                false => self.latest_updates.insert(launch.clone(), id),
+            let previous = if record.container_id.is_empty() {
+                None
+            } else {
+                self.latest_updates.insert(launch.clone(), id)
             };
             let previous_update = previous.and_then(|uuid| self.created.get(&uuid));
             if previous_update.is_some_and(|update| update.terminal) {

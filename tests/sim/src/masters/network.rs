@@ -62,7 +62,8 @@ impl Network {
     /// Ends all network faults.
     pub(crate) fn heal_all(&mut self) {
         self.cuts.clear();
-        (self.lost_percent, self.duplicated_percent) = (0, 0);
+        self.lost_percent = 0;
+        self.duplicated_percent = 0;
         self.delay_max_ns = 5 * MS;
     }
 }
@@ -87,7 +88,8 @@ impl World {
         }
         if self.members.get(&to).is_none_or(|member| member.process.is_none()) {
             let at = self.now_ns + self.network.delay();
-            return self.queue.push(at, SimEvent::Unreachable { member: from, peer: to });
+            self.queue.push(at, SimEvent::Unreachable { member: from, peer: to });
+            return;
         }
         self.note(format_args!("{from} -> {to}: {}", describe(message)));
         self.act(to, |node, emit| {
@@ -108,7 +110,8 @@ impl World {
     pub(crate) fn send_state(&mut self, recipient: Recipient) {
         let Recipient { to, from, .. } = recipient;
         let is_busy = self.network.transfers.values().any(|other| other.recipient.to == to);
-        let incarnations = self.incarnation(from).zip(self.incarnation(to)).filter(|_| !is_busy);
+        let incarnations = self.incarnation(from).zip(self.incarnation(to));
+
         let sender = self
             .members
             .get(&from)
@@ -122,9 +125,12 @@ impl World {
             send_state(process.store(), state, recipient, &mut sink).is_ok()
         });
         let at = self.now_ns + self.network.delay();
-        let Some((sender_incarnation, receiver_incarnation)) = incarnations.filter(|_| is_read)
-        else {
-            return self.queue.push(at, SimEvent::SnapshotSent { recipient, is_complete: false });
+        let (sender_incarnation, receiver_incarnation) = match incarnations {
+            Some(incarnations) if is_read && !is_busy => incarnations,
+            _ => {
+                self.queue.push(at, SimEvent::SnapshotSent { recipient, is_complete: false });
+                return;
+            }
         };
         self.note(format_args!("member {from} sends a snapshot to member {to}"));
         let transfer = Transfer {
@@ -165,19 +171,21 @@ impl World {
             Ok(added) => added,
             Err(exit) => {
                 self.queue.push(at, SimEvent::SnapshotSent { recipient, is_complete: false });
-                return self.handle_exit(to, Err(exit));
+                self.handle_exit(to, Err(exit));
+                return;
             }
         };
         if is_last_frame == Some(false) {
             self.network.transfers.insert(number, transfer);
-            return self.queue.push(at, SimEvent::Frame { transfer: number });
+            self.queue.push(at, SimEvent::Frame { transfer: number });
+            return;
         }
         let is_complete = is_last_frame == Some(true);
         self.note(format_args!(
             "the snapshot transfer from member {from} to member {to} ended, complete: {is_complete}"
         ));
         self.queue.push(at, SimEvent::SnapshotSent { recipient, is_complete });
-        if let Some(spool) = transfer.spool.filter(|_| is_complete) {
+        if is_complete && let Some(spool) = transfer.spool {
             self.act(to, |node, emit| node.restore(spool, emit));
         }
     }

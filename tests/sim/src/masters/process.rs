@@ -114,7 +114,10 @@ impl Process {
                 None => {}
             }
             match effect {
-                Effect::Event(event) => return consumer.receive_event(event, monitor),
+                Effect::Event(event) => {
+                    consumer.receive_event(event, monitor);
+                    return;
+                }
                 Effect::Send { ref message, .. } => {
                     monitor.check_message(consumer.id, consumer.store.store(), message);
                 }
@@ -193,7 +196,8 @@ impl Consumer {
                         return;
                     }
                 }
-                return hold.release();
+                hold.release();
+                return;
             }
             _ => {}
         }
@@ -206,7 +210,9 @@ impl Consumer {
                 let entry = CommandBatch::decode(payload.as_slice())
                     .expect("the committed entry should decode");
                 self.store.apply(index, &entry)?;
-                entry.commands.iter().for_each(|command| self.registry.apply(command));
+                for command in &entry.commands {
+                    self.registry.apply(command);
+                }
                 self.applied = index;
                 monitor.check_registry(self.id, index, &self.registry);
                 self.answers.extend(token.map(Answer::Done));

@@ -71,7 +71,8 @@ pub(crate) fn settle(world: &mut World) {
         match world.check_converged() {
             Ok(()) => return,
             Err(detail) if world.now_ns >= deadline => {
-                return world.monitor.fail("converges", detail);
+                world.monitor.fail("converges", detail);
+                return;
             }
             Err(_) => {}
         }
@@ -85,7 +86,9 @@ impl World {
         for (id, member) in &mut self.members {
             member.stalled_until = 0;
             member.tick_ns = Member::TICK_NS;
-            member.process.iter_mut().for_each(|process| process.dies_at_effect = None);
+            if let Some(process) = &mut member.process {
+                process.dies_at_effect = None;
+            }
             if let Some(disk) = member.disk.simulated() {
                 disk.clear_faults();
             }
@@ -149,8 +152,11 @@ impl World {
         }
         let last = self.monitor.log.last_index();
         let applied = Process::applied(leader);
-        (last == applied).then_some(()).ok_or_else(|| {
-            format!("entry {last} was committed, and the leader has applied only {applied}")
-        })
+        if last != applied {
+            return Err(format!(
+                "entry {last} was committed, and the leader has applied only {applied}"
+            ));
+        }
+        Ok(())
     }
 }

@@ -40,7 +40,10 @@ impl World {
     fn settle(&mut self) {
         self.heal();
         self.clients_until_ns = self.now_ns + CLIENTS_CONTINUE_NS;
-        (0..CLIENTS).for_each(|_| self.queue.push(self.now_ns, SimEvent::ClientTick));
+        for _ in 0..CLIENTS {
+            self.queue.push(self.now_ns, SimEvent::ClientTick);
+        }
+
         settle(self);
         self.check("all members have the same state");
         self.clients.check_linearizable().unwrap_or_else(|violation| panic!("{violation}"));

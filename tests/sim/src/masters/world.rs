@@ -124,7 +124,10 @@ impl World {
         // all entries.
         world.retain_bytes = [200, 1_500, 1 << 20][world.rng.below(3) as usize];
         world.add_founders(count);
-        (0..CLIENTS).for_each(|_| world.queue.push(0, SimEvent::ClientTick));
+
+        for _ in 0..CLIENTS {
+            world.queue.push(0, SimEvent::ClientTick);
+        }
         world.queue.push(1_000 * MS, SimEvent::Fault);
         world
     }
@@ -153,7 +156,9 @@ impl World {
     /// Adds the initial members of the group.
     pub(crate) fn add_founders(&mut self, count: u64) {
         let founders = Vec::from_iter(1..=count);
-        founders.iter().for_each(|id| self.add(*id, &founders));
+        for id in &founders {
+            self.add(*id, &founders);
+        }
     }
 
     /// Adds a master with an empty disk.
@@ -219,11 +224,9 @@ impl World {
             SimEvent::ClientTick => self.send_client_request(),
             SimEvent::Fault => self.inject_fault(),
             SimEvent::DiskSpaceFreed { member } => {
-                self.members[&member]
-                    .disk
-                    .simulated()
-                    .into_iter()
-                    .for_each(|disk| disk.set_full(false));
+                if let Some(disk) = self.members[&member].disk.simulated() {
+                    disk.set_full(false);
+                }
             }
             SimEvent::Heal { cuts } => self.network.heal(&cuts),
         }
@@ -258,9 +261,8 @@ impl World {
         let process = match Process::start(store, &member.config, &mut self.monitor) {
             Ok(process) => process,
             Err(error) => {
-                return self
-                    .monitor
-                    .fail("restart-succeeds", format!("member {id} cannot start: {error}"));
+                self.monitor.fail("restart-succeeds", format!("member {id} cannot start: {error}"));
+                return;
             }
         };
         member.process = Some(process);

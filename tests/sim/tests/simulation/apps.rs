@@ -16,12 +16,16 @@ fn assert_passes(seed: u64) {
 mod thousand_seeds {
     #[test]
     fn first_half_passes() {
-        (0..500).for_each(super::assert_passes);
+        for seed in 0..500 {
+            super::assert_passes(seed);
+        }
     }
 
     #[test]
     fn second_half_passes() {
-        (500..1000).for_each(super::assert_passes);
+        for seed in 500..1000 {
+            super::assert_passes(seed);
+        }
     }
 }
 

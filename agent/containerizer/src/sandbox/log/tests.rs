@@ -116,7 +116,9 @@ fn a_writer_that_never_stops_loses_nothing_and_doubles_nothing() {
         let rotations = std::thread::scope(|scope| {
             scope.spawn(|| {
                 // Make many small writes, as a task does.
-                output.chunks(70).for_each(|part| file.write_all(part).expect("writes"));
+                for part in output.chunks(70) {
+                    file.write_all(part).expect("writes");
+                }
                 done.store(true, Ordering::Release);
             });
             // This thread reads the output while it is written, like `tail -f`. It must see exactly

@@ -37,7 +37,8 @@ fn wait_until(description: &str, condition: impl Fn() -> bool) {
 fn blocked_files_delay_neither_recovery_nor_other_rotations() {
     let runtime = Runtime::new().unwrap();
     let _entered = runtime.enter();
-    let ((blocked, outputs), (other, _)) = (full_sandbox(), full_sandbox());
+    let (blocked, outputs) = full_sandbox();
+    let (other, _) = full_sandbox();
     let locks = LogLocks::default();
     let rotation = Rotation::start(other.path(), LIMITS, locks.clone()).unwrap();
     let held = outputs.each_ref().map(|output| locks.for_inode(output.metadata().unwrap().ino()));
@@ -118,7 +119,8 @@ fn backs_off_if_task_removes_data_during_the_copy() {
 fn frameworks_take_turns() {
     let runtime = Runtime::new().unwrap();
     let _entered = runtime.enter();
-    let ((blocked, outputs), (other, _)) = (full_sandbox(), full_sandbox());
+    let (blocked, outputs) = full_sandbox();
+    let (other, _) = full_sandbox();
     let locks = LogLocks::default();
     let rotation = Rotation::start(other.path(), LIMITS, locks.clone()).unwrap();
     let held = outputs.each_ref().map(|output| locks.for_inode(output.metadata().unwrap().ino()));

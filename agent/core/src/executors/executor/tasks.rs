@@ -67,7 +67,10 @@ impl Executor {
                 batch.tasks.push(task.1);
             }
         }
-        batches.into_values().for_each(|batch| self.queue.push(batch));
+
+        for batch in batches.into_values() {
+            self.queue.push(batch);
+        }
     }
 
     /// Removes a task. Returns whether the executor had the task.

@@ -59,7 +59,9 @@ impl Entry<'_> {
             Entry::Framework(info) => {
                 // List a FrameworkInfo completely or not at all. A master that has lost its
                 // registry would store a shortened copy as the real description.
-                register.frameworks.extend((detail != Detail::Minimal).then(|| info.clone()));
+                if detail != Detail::Minimal {
+                    register.frameworks.push(info.clone());
+                }
                 0
             }
         }
@@ -112,8 +114,11 @@ fn listed_executor(info: &v1::ExecutorInfo, detail: Detail) -> v1::ExecutorInfo 
     if detail == Detail::Full {
         return v1::ExecutorInfo { data: None, ..info.clone() };
     }
-    let command = info.command.as_ref().filter(|_| detail == Detail::Brief);
-    let user = command.and_then(|command| command.user.clone());
+
+    let user = match &info.command {
+        Some(command) if detail == Detail::Brief => command.user.clone(),
+        _ => None,
+    };
     v1::ExecutorInfo {
         r#type: info.r#type,
         executor_id: info.executor_id.clone(),

@@ -47,7 +47,9 @@ impl Operations {
         let request = Request { uuid, framework_id: record.framework_id, info };
         let mut errors = 0;
         for status in record.updates {
-            errors += u64::from(!self.enqueue(now, &request, status, output.position()));
+            if !self.enqueue(now, &request, status, output.position()) {
+                errors += 1;
+            }
         }
         self.insert(Operation { request, latest }, identity, output);
         errors

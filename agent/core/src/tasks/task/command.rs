@@ -65,8 +65,12 @@ impl Task {
     /// Returns the effect that runs the task's pre-stop command, if it has one and `grace` leaves
     /// time for it.
     pub(crate) fn pre_stop(&self, framework: &FrameworkId, grace: Duration) -> Option<Effect> {
+        if grace.is_zero() {
+            return None;
+        }
+
         let kind = CheckKind::PreStop;
-        let probe = kind.probe(self.info()).filter(|_| !grace.is_zero())?;
+        let probe = kind.probe(self.info())?;
         let timeout = Some(grace - SIGNAL_TIME.min(grace / 2));
         let check = Box::new(Check { framework: framework.clone(), kind, probe, timeout });
         Some(Effect::Check { container: self.container.clone()?, check })

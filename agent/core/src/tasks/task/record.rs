@@ -80,12 +80,17 @@ impl Task {
         let raw = record.task_info.clone();
         let mut info = v1::TaskInfo::decode(raw.clone()).ok()?;
         allocate(&mut info.resources, &record.role);
-        let assignment = (!record.executor_id.is_empty()).then(|| Assignment {
-            executor: record.executor_id.as_str().into(),
-            position: record.position.unwrap_or_default(),
-            group: record.group,
-            delivered: record.delivered,
-        });
+
+        let assignment = if record.executor_id.is_empty() {
+            None
+        } else {
+            Some(Assignment {
+                executor: record.executor_id.as_str().into(),
+                position: record.position.unwrap_or_default(),
+                group: record.group,
+                delivered: record.delivered,
+            })
+        };
         let container = (!record.container_id.is_empty())
             .then(|| ContainerId::from(record.container_id.as_str()));
         let pid = container.as_ref().and_then(|id| containers.pid(id));
@@ -139,7 +144,7 @@ fn recovered_kill(
     Kill {
         requested_at: Now { unix_ns, mono_ns: now.mono_ns.saturating_sub_signed(nanos(elapsed)) },
         grace,
-        executor_grace: recorded_grace.filter(|_| !is_command),
+        executor_grace: if is_command { None } else { recorded_grace },
         due_ns: (is_command && container_started).then(|| now.plus(grace.saturating_sub(elapsed))),
         cause: match record.kill_cause() {
             task_record::KillCause::Ordered => KillCause::Requested,

@@ -128,7 +128,9 @@ fn recovery_deletes_stale_descriptions() {
     // Simulate that another task has reused the task id: the separate `TaskInfo` record of the
     // first task remains, but the task record no longer refers to it.
     let (mut world, container) = start(&large_task(), framework(&[]));
-    world.records.tasks.values_mut().for_each(|record| record.summarized = false);
+    for record in world.records.tasks.values_mut() {
+        record.summarized = false;
+    }
     world.restart(config(), &[(&container, RUNNING)]);
     assert!(views_with_labels(&world).is_empty() && world.records.descriptions.is_empty());
 

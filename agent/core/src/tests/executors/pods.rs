@@ -41,7 +41,9 @@ impl World {
         let pod = world.container_of(&tasks[0].name);
         world.started(&pod);
         let containers = tasks.map(|task| world.container_of(&task.name));
-        containers.iter().for_each(|container| world.started(container));
+        for container in &containers {
+            world.started(container);
+        }
         world.effects.clear();
         (world, pod, containers)
     }

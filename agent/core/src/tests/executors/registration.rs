@@ -144,10 +144,9 @@ fn registers_despite_statuses_that_grow_when_decoded() {
     for id in (0..4600).map(|id: usize| id.to_string()) {
         let mut record = record.clone();
         record.task_info = task(&id).encode_to_vec().into();
-        record
-            .updates
-            .iter_mut()
-            .for_each(|update| update.container_status = container_status.clone());
+        for update in &mut record.updates {
+            update.container_status = container_status.clone();
+        }
         world.records.tasks.insert(("f".to_owned(), id), record);
     }
     world.restart(config(), &[]);

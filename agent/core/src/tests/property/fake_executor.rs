@@ -82,7 +82,9 @@ impl ExecutorModel {
         match event {
             ExecutorEvent::Launch(task) => record_launch(&task.info.task_id),
             ExecutorEvent::LaunchGroup(tasks) => {
-                tasks.iter().for_each(|task| record_launch(&task.info.task_id));
+                for task in tasks {
+                    record_launch(&task.info.task_id);
+                }
             }
             ExecutorEvent::Other(event) => match event.r#type() {
                 event::Type::Kill => {
@@ -110,7 +112,9 @@ impl ExecutorModel {
     /// Drops all connections and pending resizes, as a crash of the agent does.
     pub(super) fn agent_crashed(&mut self) {
         self.pending_resizes.clear();
-        self.runs.values_mut().for_each(|fake_executor| fake_executor.stream = None);
+        for fake_executor in self.runs.values_mut() {
+            fake_executor.stream = None;
+        }
     }
 
     fn next_uuid(&mut self) -> Vec<u8> {

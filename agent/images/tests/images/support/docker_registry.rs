@@ -48,7 +48,9 @@ impl DockerRegistry {
             assert!(registry.process.try_wait().unwrap().is_none(), "{log}");
             let address =
                 log.split_once("listening on ").and_then(|(_, l)| l.split_once(['"', ',']));
-            address.inspect(|(address, _)| registry.host = address.to_string()).is_some()
+            let Some((address, _)) = address else { return false };
+            registry.host = address.to_owned();
+            true
         })
         .await;
         registry

@@ -144,10 +144,11 @@ fn serve(mut stream: TcpStream, state: &State) -> io::Result<()> {
             reader.read(&mut [0]).map(drop)
         }
         Delivery::Slow(pieces, pause) => {
-            body.chunks(length.div_ceil(pieces)).try_for_each(|piece| {
+            for piece in body.chunks(length.div_ceil(pieces)) {
                 thread::sleep(pause);
-                stream.write_all(piece)
-            })
+                stream.write_all(piece)?;
+            }
+            Ok(())
         }
     }
 }

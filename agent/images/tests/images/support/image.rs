@@ -56,7 +56,8 @@ impl TestImage {
     /// Returns an index of images, by the `architecture` and `variant` of their configurations.
     pub fn index(images: &[&TestImage]) -> TestImage {
         let mut index = TestImage::default();
-        let manifests = Vec::from_iter(images.iter().map(|image| {
+        let mut manifests = Vec::new();
+        for image in images {
             index.blobs.extend(image.blobs.clone());
             let mut descriptor = index.add(MANIFEST, image.manifest_bytes());
             descriptor["platform"] = json!({
@@ -64,8 +65,9 @@ impl TestImage {
                 "architecture": image.config["architecture"],
                 "variant": image.config["variant"].as_str().unwrap_or_default(),
             });
-            descriptor
-        }));
+            manifests.push(descriptor);
+        }
+
         index.manifest = json!({"schemaVersion": 2, "mediaType": INDEX, "manifests": manifests});
         index
     }

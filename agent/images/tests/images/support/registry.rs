@@ -39,7 +39,11 @@ impl Registry {
             let response = state.respond(request);
             let filter = state.filter.clone();
             drop(state);
-            filter.into_iter().fold(response, |response, filter| filter(request, response))
+
+            match filter {
+                Some(filter) => filter(request, response),
+                None => response,
+            }
         });
         Registry { server, state }
     }

@@ -23,7 +23,9 @@ fn node_learns_of_removal_that_it_never_received() {
 
     // Leave only the connections that the removed node has opened.
     let removed = 1 + leader % 3;
-    nodes.values().for_each(|node| node.disconnect(removed));
+    for node in nodes.values() {
+        node.disconnect(removed);
+    }
     nodes[&leader].log().change_members(2, MembershipChange::Remove(removed)).expect("runs");
     wait_until("the report on an open stream", || nodes[&removed].status().role == Role::Removed);
 
@@ -33,5 +35,7 @@ fn node_learns_of_removal_that_it_never_received() {
     assert_eq!(nodes[&removed].status().voters, ids, "the node's log should lack the removal");
 
     nodes[&leader].commit(3);
-    nodes.into_values().for_each(Node::kill);
+    for node in nodes.into_values() {
+        node.kill();
+    }
 }

@@ -22,7 +22,9 @@ fn group_fails_over_readmits_old_leader_and_adds_fourth_node() {
         nodes.insert(id, Node::start(id, &founders, dir, wiring(), listener));
     }
     let first_leader = leader_of(&nodes);
-    (1..20).for_each(|token| nodes[&first_leader].commit(token));
+    for token in 1..20 {
+        nodes[&first_leader].commit(token);
+    }
     wait_until("the last entry", || nodes.values().all(|node| node.has(&payload(19))));
 
     let start = Instant::now();
@@ -34,7 +36,9 @@ fn group_fails_over_readmits_old_leader_and_adds_fourth_node() {
     let failover_time = start.elapsed();
     assert!(failover_time < Duration::from_secs(4), "{failover_time:?}");
     // Commit more than the log retains, so that the old leader needs a snapshot.
-    (21..60).for_each(|token| nodes[&second_leader].commit(token));
+    for token in 21..60 {
+        nodes[&second_leader].commit(token);
+    }
     let status = nodes[&second_leader].status();
     assert!(status.first_index > 25, "the log was not compacted: {status:?}");
 

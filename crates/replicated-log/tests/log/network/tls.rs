@@ -78,7 +78,9 @@ fn replicates_over_tls_and_rejects_untrusted_node() {
     }
     let leader = leader_of(&nodes);
     assert_ne!(leader, 3, "the untrusted node cannot lead");
-    (1..10).for_each(|token| nodes[&leader].commit(token));
+    for token in 1..10 {
+        nodes[&leader].commit(token);
+    }
     wait_until("the last entry", || [1, 2].iter().all(|id| nodes[id].has(&payload(9))));
     // Node 3's certificate is rejected both as a client and as a server.
     assert_eq!(nodes[&3].status().last_index, 1, "the untrusted node should receive no entries");

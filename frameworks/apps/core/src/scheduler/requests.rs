@@ -118,7 +118,9 @@ impl Scheduler {
             Command::ConfigureRouters(settings) => {
                 self.catalog.routes.configure(settings, &mut self.cx)
             }
-            Command::ResetDelay(id) => _ = self.command(&id, Workload::reset_failures)?,
+            Command::ResetDelay(id) => {
+                self.command(&id, Workload::reset_failures)?;
+            }
             Command::Promote(id) if self.failed_job_phrase(&id).is_some() => {
                 if let Some(deployment) = self.deployments.of(&id) {
                     self.workloads.begin(&id, deployment.plan(), &mut self.cx);

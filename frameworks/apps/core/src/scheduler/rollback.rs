@@ -68,14 +68,17 @@ impl Scheduler {
         let failed = deployment.plan().id;
         // A rollback would let the job's dependents continue.
         if workload.app().mezzo.job.is_some() {
-            return self.fail(failed, &reason, None, |app| app == id);
+            self.fail(failed, &reason, None, |app| app == id);
+            return;
         }
         if workload.app().mezzo.on_failure == Some(OnFailure::Pause) && !workload.is_proven() {
             self.workloads.change(id, |workload| workload.pause(reason, &mut self.cx));
             return;
         }
         match self.plan_automatic_rollback(deployment, workload) {
-            Ok(Some(rollback)) => _ = self.start(rollback, &reason),
+            Ok(Some(rollback)) => {
+                self.start(rollback, &reason);
+            }
             Ok(None) => self.fail(failed, &reason, None, |app| app == id),
             Err(error) => {
                 let reason = format!("{reason}; it cannot be rolled back: {error}");

@@ -196,7 +196,8 @@ impl Workload {
         let mut rivals = self.instances.slot((None, instance.index)).to_vec();
         rivals.retain(|other| other.id != *id && other.goal <= Goal::Stopped);
         if instance.is_idle() && !rivals.iter().all(Instance::is_idle) {
-            return self.instances.stop(id, Goal::Kept, cx);
+            self.instances.stop(id, Goal::Kept, cx);
+            return;
         }
         for rival in rivals {
             // The volumes of a rival from the backup were wiped before a newer instance got its

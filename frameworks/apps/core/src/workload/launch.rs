@@ -99,7 +99,8 @@ impl Workload {
         let is_per_agent = self.kind() == Kind::PerAgent;
         let mut attempt = Attempt::new(app, enforce_role);
         if self.seeks_move() {
-            return self.start_move(&mut attempt, offers, cx);
+            self.start_move(&mut attempt, offers, cx);
+            return;
         }
         if is_per_agent {
             let idle =

@@ -144,7 +144,8 @@ impl Workload {
         let (_, launches) = self.next_launches();
         next.starts_first = launches > 0;
         if next.starts_first && self.launch_one(attempt, &mut offers[index], cx).is_err() {
-            return self.cancel_evacuation(&next.instance, cx);
+            self.cancel_evacuation(&next.instance, cx);
+            return;
         }
         if let Some(rebalance) = &mut self.record.rebalance {
             rebalance.current = Some(next);
@@ -195,7 +196,8 @@ impl Workload {
                 is_vacant && !self.delay(cx.now).is_zero()
             };
             if has_failed {
-                return self.end_rebalance(Some("a new instance has failed"), cx);
+                self.end_rebalance(Some("a new instance has failed"), cx);
+                return;
             }
             waits_for_offer = is_vacant && self.need(cx.now).is_some();
             let has_arrived = active(self.instances.slot(key)).next().is_some();
@@ -212,7 +214,8 @@ impl Workload {
         // Even the worst distribution lets one instance stay. Further moves would only follow
         // agents that come and go.
         if self.seeks_move() && moved + 1 >= self.desired() {
-            return self.end_rebalance(None, cx);
+            self.end_rebalance(None, cx);
+            return;
         }
         let timeout = match self.app().mezzo.progress_deadline {
             _ if waits_for_offer || self.seeks_move() => OFFER_WAIT,

@@ -53,11 +53,13 @@ impl Attempt {
         let Some(first) = due.peek() else { return false };
         let is_last_step_unproven = instances.count(Mark::Vacant) > 0
             || instances.count(Mark::Current) > instances.count(Mark::Done);
-        let step = match shrinks(&first.app, app) {
-            true if is_last_step_unproven => return true,
-            true => shrink_step(app, instances.target().count),
-            false => usize::MAX,
-        };
+        let is_shrinking = shrinks(&first.app, app);
+        if is_shrinking && is_last_step_unproven {
+            return true;
+        }
+
+        let step =
+            if is_shrinking { shrink_step(app, instances.target().count) } else { usize::MAX };
         for instance in due.take(step) {
             cx.call(calls::resize(&instance.task_id(), request(app)));
             self.sent.push(instance.id.clone());

@@ -100,7 +100,10 @@ impl Target {
             _ if app.is_resident() => Kind::Resident,
             _ => Kind::Movable,
         };
-        let spares = app.check_spares().and(fallback.as_deref().map_or(Ok(()), App::check_spares));
+        let spares = match &fallback {
+            Some(fallback) => app.check_spares().and(fallback.check_spares()),
+            None => app.check_spares(),
+        };
         Target { app, count, kind, fallback, spares }
     }
 

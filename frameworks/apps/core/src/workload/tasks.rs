@@ -78,7 +78,7 @@ impl Workload {
             // are not released.
             Phase::Idle => self.instances.forget(id, cx),
             Phase::Unreachable => {
-                _ = self.instances.edit(id, cx, |instance| instance.task.inactive = true)
+                self.instances.edit(id, cx, |instance| instance.task.inactive = true);
             }
             Phase::Inactive => self.give_up(id, cx),
             Phase::Stopping => {
@@ -96,7 +96,7 @@ impl Workload {
                 self.task_ended(&instance, message, true, cx);
             }
             Phase::Ready => {
-                _ = self.instances.edit(id, cx, |instance| instance.task.available = true)
+                self.instances.edit(id, cx, |instance| instance.task.available = true);
             }
             Phase::Suspect | Phase::NotReady | Phase::Available => {}
         }

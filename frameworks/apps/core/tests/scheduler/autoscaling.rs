@@ -134,7 +134,9 @@ fn count_settles_within_its_bounds_after_random_steps_and_faults() {
                 }
                 1 => world.crash_after = Some(world.below(12)),
                 2 => world.reconnect(),
-                3 => _ = world.put(&[json!({"id": "/web", "cmd": format!("v{step}")})]),
+                3 => {
+                    world.put(&[json!({"id": "/web", "cmd": format!("v{step}")})]);
+                }
                 4 => _ = world.execute(Command::Rebalance(id("/web"))),
                 _ => {
                     if let Some(task) = random_task(&mut world) {

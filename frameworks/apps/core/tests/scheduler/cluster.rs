@@ -374,7 +374,8 @@ impl Cluster {
         else {
             let dropped =
                 tasks.map(|task| status(&task.task_id, Some(task.agent_id.clone()), TaskDropped));
-            return self.events.extend(dropped.map(Input::Update));
+            self.events.extend(dropped.map(Input::Update));
+            return;
         };
         let agent = &mut self.agents[index];
         agent.offer = None;

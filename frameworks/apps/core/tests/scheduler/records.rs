@@ -213,7 +213,7 @@ fn unreadable_record_holds_only_its_app_until_it_is_readable_or_adopted() {
             if is_adopted {
                 world.execute(Command::Adopt(id("/db"))).unwrap();
             } else {
-                _ = world.records.insert(key.clone(), original);
+                world.records.insert(key.clone(), original);
             }
             world.fail_over();
             world.run(60.0);

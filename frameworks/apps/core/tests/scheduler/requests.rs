@@ -73,13 +73,17 @@ fn request_for_all(world: &mut World, apps: &[Value; 2], name: &PathId) {
     let deployment = world.scheduler.deployment_of(name).map(|running| running.plan().id);
     let versions = world.scheduler.catalog().group(&id("/")).unwrap().versions.clone();
     let change = match (world.below(9), deployment) {
-        (0, Some(deployment)) => return drop(world.execute(Command::Cancel(deployment))),
+        (0, Some(deployment)) => {
+            _ = world.execute(Command::Cancel(deployment));
+            return;
+        }
         (1..=3, Some(deployment)) => Change::RollBack(deployment),
         (4, _) if !versions.is_empty() => Change::RevertGroup(id("/"), pick(world, &versions)),
         (5, _) => Change::ScaleGroup(id("/"), 0.5),
         (6, _) if world.scheduler.catalog().app(name).is_none() => {
             give_up_volumes(world, name);
-            return drop(world.execute(Command::DeleteKeptVolumes(name.clone())));
+            _ = world.execute(Command::DeleteKeptVolumes(name.clone()));
+            return;
         }
         _ => {
             let mut apps = apps.clone();
@@ -106,8 +110,9 @@ fn request_for_app(world: &mut World, name: &PathId, other: &PathId) {
     let is_rollback = matches!(change, Change::RollBackApp(_, None));
     let force = world.below(4) > 0;
     // A crash would change the state of the deployments too.
-    let is_accepted = world.crash_after.is_none() & world.try_change(change, force).is_ok();
-    if !is_accepted {
+    let may_crash = world.crash_after.is_some();
+    let is_accepted = world.try_change(change, force).is_ok();
+    if may_crash || !is_accepted {
         return;
     }
     if let Some((definition, state)) = before {

@@ -177,8 +177,12 @@ fn update_pauses_if_its_dependency_never_works_or_leaves_the_deployment() {
         world.put(&[dependency, update]);
         world.run(10.0);
         match case {
-            "rollback" => _ = world.change(Change::RollBackApp(id("/api"), None)),
-            "scale" => _ = world.put(&[json!({"id": "/api", "instances": 2})]),
+            "rollback" => {
+                world.change(Change::RollBackApp(id("/api"), None));
+            }
+            "scale" => {
+                world.put(&[json!({"id": "/api", "instances": 2})]);
+            }
             _ => {}
         }
         world.run(60.0);

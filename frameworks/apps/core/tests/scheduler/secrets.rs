@@ -90,8 +90,12 @@ fn undoing_an_update_keeps_the_old_tasks_even_without_the_secret() {
         assert_eq!(uses(&world), [(Some(1), Earlier), (Some(2), Pinned)]);
         world.secrets.versions.clear();
         match kind {
-            "deployment" => _ = world.change(Change::RollBack(update.id)),
-            "definition" => _ = world.put(&[json!({"id": WEB, "cmd": "v1"})]),
+            "deployment" => {
+                world.change(Change::RollBack(update.id));
+            }
+            "definition" => {
+                world.put(&[json!({"id": WEB, "cmd": "v1"})]);
+            }
             _ => {}
         }
         world.run(60.0);

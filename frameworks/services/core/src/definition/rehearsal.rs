@@ -67,7 +67,7 @@ impl Definition {
             match package.render(&path, &plan.schedule, &scope)?.trim() {
                 "" => {}
                 cron if next_cron_time(cron, "UTC", 0).is_some() => {
-                    _ = schedules.insert(name.clone(), cron.to_owned())
+                    schedules.insert(name.clone(), cron.to_owned());
                 }
                 cron => {
                     return Err(package

@@ -113,12 +113,15 @@ impl Service {
             .nodes
             .iter()
             .filter(|(name, kind)| self.staying(name) != self.definition.count(kind));
-        changed
-            .map(|(name, kind)| match spec.parameters.contains_key(&kind.count) {
-                true => Ok((kind.count.clone(), self.staying(name).into())),
-                false => Err(Error::FixedCount(name.clone())),
-            })
-            .collect()
+
+        let mut counts = Values::new();
+        for (name, kind) in changed {
+            if !spec.parameters.contains_key(&kind.count) {
+                return Err(Error::FixedCount(name.clone()));
+            }
+            counts.insert(kind.count.clone(), self.staying(name).into());
+        }
+        Ok(counts)
     }
 
     /// Adds nodes, but no plan that starts them.

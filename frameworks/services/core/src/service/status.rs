@@ -125,7 +125,11 @@ impl Service {
             && !self.is_deployed
             && !self.is_deleted()
             && self.definition.text("runtime", None) == "image";
-        applies.then(|| format!(
+        if !applies {
+            return None;
+        }
+
+        Some(format!(
             "if the agents cannot pull the image, name a copy with `mezzo service update {} --set image=IMAGE`, or create a service with --set runtime=host to use the agents' programs",
             self.name()
         ))

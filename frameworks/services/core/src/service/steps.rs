@@ -69,7 +69,8 @@ impl Service {
                 return;
             }
             let Some(action) = step.actions.pop_front() else {
-                return step.reset(StepState::Complete);
+                step.reset(StepState::Complete);
+                return;
             };
             match self.attempt(&action, plan, step, cx) {
                 Ok(Progress::Done) if step.is_committed => step.message.clear(),
@@ -79,14 +80,19 @@ impl Service {
                         step.actions.push_front(action);
                     }
                 }
-                Ok(Progress::Underway) => return step.actions.push_front(action),
+                Ok(Progress::Underway) => {
+                    step.actions.push_front(action);
+                    return;
+                }
                 Ok(Progress::Blocked(obstacle)) => {
                     step.actions.push_front(action);
-                    return step.wait(obstacle.to_string());
+                    step.wait(obstacle.to_string());
+                    return;
                 }
                 Err(error) => {
                     step.actions.push_front(action);
-                    return step.fail(error.to_string());
+                    step.fail(error.to_string());
+                    return;
                 }
             }
         }

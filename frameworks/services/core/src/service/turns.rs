@@ -38,7 +38,10 @@ impl Service {
             }
         }
         let ended = plans.extract_if(.., |plan| !plan.steps().any(Step::is_open)).next();
-        let has_changed = has_changed || ended.is_some() || self.give_turn(&mut plans, cx);
+        has_changed |= ended.is_some();
+        if !has_changed {
+            has_changed = self.give_turn(&mut plans, cx);
+        }
         self.plans = plans;
         if let Some(plan) = ended {
             self.finish(plan, cx);
@@ -58,7 +61,9 @@ impl Service {
             let id = plan.header.id;
             for step in plan.steps_mut().filter(|step| step.is_committed) {
                 match self.nodes.get(&step.node).and_then(|node| node.claim) {
-                    Some(claim) if claim.plan == id => _ = claimed.insert(step.node.clone()),
+                    Some(claim) if claim.plan == id => {
+                        claimed.insert(step.node.clone());
+                    }
                     _ => step.reset(StepState::Pending),
                 }
             }

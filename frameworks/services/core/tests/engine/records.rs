@@ -114,7 +114,8 @@ fn every_stored_field_has_a_sample() {
     }
     if std::env::var("MEZZO_RECORD").is_ok() {
         let text = SAMPLES.to_owned() + &missing.concat();
-        return std::fs::write("tests/engine/records.jsonl", text).unwrap();
+        std::fs::write("tests/engine/records.jsonl", text).unwrap();
+        return;
     }
     assert!(missing.is_empty(), "new fields have no samples; run this test with MEZZO_RECORD=1");
 }

@@ -35,7 +35,10 @@ pub fn request(world: &mut World) {
         5 => (world.set("disk", 1024 << number), "disk"),
         6 => (world.set("schedule", "*/20 * * * * *"), "schedule"),
         7 => (set_own_version(world, &node, Some(version)), ""),
-        8..10 => return roll_back(world),
+        8..10 => {
+            roll_back(world);
+            return;
+        }
         10..14 => (act_on_node(world, node, force), "nodes"),
         14..17 => (act_on_plans(world, force), "nodes"),
         17 => (add_node(world), "nodes"),

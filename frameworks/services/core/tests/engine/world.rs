@@ -60,12 +60,10 @@ impl World {
         let packages = [("model".to_owned(), files(MANIFEST))].into();
         let config = Config { packages, ..Config::default() };
         let scheduler = Scheduler::restore(config, now, &store).unwrap();
-        let cluster = Cluster::new();
-        let checker = Checker::default();
         let mut world = World {
             scheduler,
-            cluster,
-            checker,
+            cluster: Cluster::new(),
+            checker: Checker::default(),
             names: [].into(),
             exit_codes: [].into(),
             failover_percent: 0,
@@ -327,7 +325,9 @@ impl World {
                     self.cluster.is_suppressed = !suppressed.is_empty()
                 }
                 Effect::KeepNames(_) => {}
-                Effect::Name(name, ip) => _ = self.names.insert(name, ip),
+                Effect::Name(name, ip) => {
+                    self.names.insert(name, ip);
+                }
             }
         }
         if has_crashed {

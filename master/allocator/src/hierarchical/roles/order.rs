@@ -47,7 +47,9 @@ impl RoleTree {
     pub(in super::super) fn refresh(&mut self) {
         if self.cluster.rescale() {
             let ids = Vec::from_iter(self.nodes.iter().map(|(index, _)| NodeId(index as u32)));
-            ids.into_iter().for_each(|id| self.reposition(id));
+            for id in ids {
+                self.reposition(id);
+            }
         }
     }
 
@@ -122,7 +124,8 @@ impl RoleTree {
             return;
         }
         if !node.is_live() {
-            return self.remove_from_order(id);
+            self.remove_from_order(id);
+            return;
         }
         let parent = node.parent;
         let stored_rank = node.stored_rank;
@@ -133,8 +136,9 @@ impl RoleTree {
         match (stored_rank, siblings.len()) {
             (Some(_), 1) => return,
             (None, 1) => {
-                let only_child = siblings.only();
-                only_child.into_iter().for_each(|only_child| self.reinsert(only_child));
+                if let Some(only_child) = siblings.only() {
+                    self.reinsert(only_child);
+                }
             }
             _ => {}
         }

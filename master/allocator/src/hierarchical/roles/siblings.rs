@@ -123,7 +123,8 @@ mod tests {
         fn stays_sorted_under_inserts_and_removals(
             steps in proptest::collection::vec((0_u64..24, any::<bool>()), 0..200),
         ) {
-            let (mut siblings, mut plain) = (Siblings::default(), BTreeMap::new());
+            let mut siblings = Siblings::default();
+            let mut plain = BTreeMap::new();
             for (index, (turn, inserts)) in steps.into_iter().enumerate() {
                 let rank = Rank { priority_and_share: turn.into(), offers_and_name_key: 0 };
                 if inserts && !plain.contains_key(&rank) {
@@ -137,7 +138,8 @@ mod tests {
                 prop_assert_eq!(Vec::from_iter(siblings.iter()), Vec::from_iter(plain.values().copied()));
                 prop_assert_eq!(siblings.len(), plain.len());
                 prop_assert_eq!(siblings.is_empty(), plain.is_empty());
-                prop_assert_eq!(siblings.only(), plain.values().next().copied().filter(|_| plain.len() == 1));
+                let only = if plain.len() == 1 { plain.values().next().copied() } else { None };
+                prop_assert_eq!(siblings.only(), only);
             }
         }
     }

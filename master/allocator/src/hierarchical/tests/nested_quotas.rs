@@ -72,7 +72,9 @@ proptest! {
             1..30,
         ),
     ) {
-        let (mut a, mut model, mut given) = (allocator(), Model::default(), Vec::<Allocation>::new());
+        let mut a = allocator();
+        let mut model = Model::default();
+        let mut given = Vec::<Allocation>::new();
         a.add_framework(at_ms(0), &"f".into(), in_roles(&subscribed));
         for agent in ["s1", "s2", "s3"] {
             add_agent(&mut a, at_ms(0), agent, cpus_mem(4, 0));

@@ -217,7 +217,9 @@ proptest! {
         let mut given: Vec<Allocation> = Vec::new();
         let mut quotas: BTreeMap<&str, Quota> = BTreeMap::new();
         let mut frameworks: BTreeMap<usize, &str> = BTreeMap::new();
-        let (mut ms, mut made) = (0u64, 0);
+        let mut ms = 0u64;
+        let mut made = 0;
+
         for event in events {
             ms += 10;
             match event {
@@ -261,7 +263,8 @@ proptest! {
             let consumed_by = |role: &str, allocations: &[Allocation]| consumed(role, allocations, &agents);
             for (role, quota) in &quotas {
                 if let Some(limit) = quota.limits.get(&ResourceName::CPUS) {
-                    let (consumed_before, consumed_after) = (consumed_by(role, &before), consumed_by(role, &given));
+                    let consumed_before = consumed_by(role, &before);
+                    let consumed_after = consumed_by(role, &given);
                     prop_assert!(consumed_after <= limit.thousandths().max(consumed_before), "{role} has {consumed_after} of {limit}");
                 }
             }

@@ -41,7 +41,8 @@ impl Master {
             match checker.check(&launch, &transaction.agent, &available, &mut transaction.launches)
             {
                 Ok(required) => {
-                    return self.record_launch(transaction, ValidLaunch { launch, required });
+                    self.record_launch(transaction, ValidLaunch { launch, required });
+                    return;
                 }
                 Err(refusal) => refusal,
             };

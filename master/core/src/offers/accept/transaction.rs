@@ -97,7 +97,9 @@ impl Master {
             if !is_launch(&operation) {
                 self.operate(now, transaction, operation);
             } else if !has_launch_id {
-                launches.into_iter().for_each(|launch| self.launch(now, transaction, launch));
+                for launch in launches {
+                    self.launch(now, transaction, launch);
+                }
             }
         }
     }

@@ -52,7 +52,8 @@ impl LaunchChecker<'_> {
         let task_bytes = self.measure(launch, earlier)?;
         self.authorize(launch, agent)?;
         let required = self.validate(launch, agent, available, earlier)?;
-        let new_executor = launch.executor().filter(|_| required.executor.is_some());
+
+        let new_executor = if required.executor.is_some() { launch.executor() } else { None };
         self.frameworks.check_task_budget(
             self.framework.id(),
             self.role,
@@ -82,7 +83,10 @@ impl LaunchChecker<'_> {
     /// Checks the size limits for each task and for the whole call. Returns the size of the call's
     /// tasks so far.
     fn measure(&self, launch: &Launch, earlier: &EarlierLaunches) -> Result<usize, Refusal> {
-        launch.executor().map_or(Ok(()), size::executor)?;
+        if let Some(executor) = launch.executor() {
+            size::executor(executor)?;
+        }
+
         let info_bytes = self.framework.info_bytes();
         if earlier.count * info_bytes > ACCEPT_BYTES_MAX {
             return Err(too_large!(
@@ -113,12 +117,13 @@ impl LaunchChecker<'_> {
         let nothing = Resources::new();
         let total = self.agents.get(agent).map_or(&nothing, |agent| agent.total());
         let executor = launch.group_executor.as_deref();
-        executor.map_or(Ok(()), |executor| {
-            self.framework.may_start(self.acls, self.role, executor, total)
-        })?;
-        launch.tasks.iter().try_for_each(|task| {
-            self.framework.may_run(self.acls, self.role, task, executor, total)
-        })
+        if let Some(executor) = executor {
+            self.framework.may_start(self.acls, self.role, executor, total)?;
+        }
+        for task in &launch.tasks {
+            self.framework.may_run(self.acls, self.role, task, executor, total)?;
+        }
+        Ok(())
     }
 
     fn validate(

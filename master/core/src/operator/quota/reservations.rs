@@ -289,8 +289,10 @@ impl Master {
     /// Returns the role's quota, unless `principal` may update that quota.
     fn enforced_quota(&self, principal: Option<&str>, role: &str) -> Option<Quota> {
         let quota = self.quotas.by_role.get(role)?;
-        (!self.acls.allow(principal, Action::UpdateQuotas, Some(role)))
-            .then(|| allocator_quota(quota))
+        if self.acls.allow(principal, Action::UpdateQuotas, Some(role)) {
+            return None;
+        }
+        Some(allocator_quota(quota))
     }
 
     /// Returns the offers to the `selected` roles, each with the amounts that it adds to its role's
@@ -340,7 +342,9 @@ fn add_to_ancestors<'a>(
     role: &'a str,
     amounts: &Quantities,
 ) {
-    role_and_ancestors(role).for_each(|role| by_role.entry(role).or_default().add_all(amounts));
+    for role in role_and_ancestors(role) {
+        by_role.entry(role).or_default().add_all(amounts);
+    }
 }
 
 /// Iterates over the top-level roles, whose amounts do not overlap.

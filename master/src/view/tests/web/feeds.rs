@@ -44,7 +44,9 @@ async fn tabs_share_feed_only_if_they_see_same_objects() {
     };
     let feeds = Feeds::new(Source::new(None, View::default(), masters));
     let user = |name| caller_with_acls(name, visibility::ACLS);
-    let (ann, ann_with_new_acls) = (user("ann"), user("ann"));
+    let ann = user("ann");
+    let ann_with_new_acls = user("ann");
+
     let mut tabs = Vec::new();
     for (caller, computation) in
         [(&user("ops"), 0), (&user("root"), 0), (&ann, 1), (&ann, 1), (&ann_with_new_acls, 2)]

@@ -49,8 +49,12 @@ proptest! {
         let order = json!({"by": "time", "descending": descending});
         let params = json!({"table": "tasks", "filter": filter, "order": order, "first": first, "count": 5});
         for changes in rounds {
-            changes.into_iter().for_each(|change| view.apply(change));
-            let (window, ids) = (ask(&cached, "window", &params), sorted_ids(&view, agent, descending));
+            for change in changes {
+                view.apply(change);
+            }
+
+            let window = ask(&cached, "window", &params);
+            let ids = sorted_ids(&view, agent, descending);
             prop_assert_eq!(&window, &ask(&source(&view), "window", &params));
             prop_assert_eq!(&window["total"], ids.len());
             let expected: Value = ids.into_iter().skip(first).take(5).collect();

@@ -143,7 +143,11 @@ fn installs_term_and_vote_atomically_with_snapshot() {
     // recovers a record completely or not at all.
     for lost in (0..250).step_by(3) {
         let process = start_after_loss(&mut world, lost);
-        *(if process.node.status().term == term { &mut new } else { &mut old }) += 1;
+        if process.node.status().term == term {
+            new += 1;
+        } else {
+            old += 1;
+        }
     }
     assert!(
         old > 0 && new > 0,
